@@ -56,6 +56,11 @@ export {
   writeRegisterReceipt,
 } from "./app/client/registers/index.ts";
 export {
+  type PublishDirectoryOptions,
+  type PublishDirectoryResult,
+  publishDirectory,
+} from "./app/client/update/index.ts";
+export {
   AbsentError,
   ForkError,
   type HighWaterMark,

@@ -538,7 +538,7 @@ export const gateMutants = [
     test: "app/signing/renewals",
   },
   {
-    file: "cli/builders/approve-build.js",
+    file: "app/client/builders/approve-build.js",
     find: "await requestQuorum(writers, (writer, signal) =>",
     put: "await requestQuorum(writers.slice(0, 1), (writer, signal) =>",
     says: "an approval goes to one writer only",

@@ -776,7 +776,7 @@ export const mutants = [
     says: "a client that left is waited for",
   },
   {
-    file: "cli/trees/import-journal.js",
+    file: "app/client/import-run/import-journal.js",
     find: "await writeFile(journal.#file, journal.#mark, { flush: true });",
     put: "journal.#mark = await journal.#read();",
     says: "an import misses what an interrupted run fetched",

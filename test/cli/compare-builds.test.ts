@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { compareBuilds } from "../../src/cli/builders/compare-builds.ts";
+import { compareBuilds } from "../../src/app/client/builders/compare-builds.ts";
 import { type Change, fingerprint, type Leaf } from "../../src/core/mirror/index.ts";
 import { file, put } from "../support/mirror/mirror-replica.ts";
 

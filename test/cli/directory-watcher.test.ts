@@ -4,7 +4,7 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { DirectoryWatcher } from "../../src/cli/serve/directory-watcher.ts";
+import { DirectoryWatcher } from "../../src/app/client/watch/directory-watcher.ts";
 import { until } from "../support/until.ts";
 
 /** Shell commands, one after the other in one directory, and the paths that each must report. */

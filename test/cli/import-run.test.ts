@@ -8,12 +8,12 @@ import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { compareDirectory } from "../../src/app/client/changes/directory-changes.ts";
+import { collectChanges } from "../../src/app/client/changes/local-changes.ts";
+import { fetchAndPublish, type ImportRun } from "../../src/app/client/import-run/import-run.ts";
 import { scanDirectory } from "../../src/app/client/local/index.ts";
 import { rootOfLeaves } from "../../src/app/client/local/local-root.ts";
 import { openSource, type Source } from "../../src/app/shared/import/index.ts";
-import { compareDirectory } from "../../src/cli/trees/directory-changes.ts";
-import { fetchAndPublish, type ImportRun } from "../../src/cli/trees/import-run.ts";
-import { collectChanges } from "../../src/cli/trees/local-changes.ts";
 import { type Digest, limits } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import { type Leaf, loadNode } from "../../src/core/mirror/index.ts";
@@ -83,7 +83,7 @@ class Mirror {
           (...rest) => compareDirectory({ name: directory, path: "" }, ...rest),
           this.#remote(options),
           {
-            home: this.base,
+            cacheDirectory: join(this.base, "cache"),
             importer,
           },
         );
@@ -113,6 +113,9 @@ class Mirror {
     return {
       client,
       tree: "t",
+      writers: () => [],
+      warn: () => undefined,
+      startReading: () => ({ update: () => undefined, stop: () => undefined }),
       trust: { network: { writers: [] } },
       head: Promise.resolve(brokenServer === undefined ? {} : undefined),
     } as never;

@@ -2,7 +2,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { fetchPendingBuilds, probePendingBuilds } from "../../src/cli/builders/pending-builds.ts";
+import {
+  fetchPendingBuilds,
+  probePendingBuilds,
+} from "../../src/app/client/builders/pending-builds.ts";
 import { sha256Text } from "../../src/core/crypto/index.ts";
 import { createKeyFile, Ed25519Verifier, loadGenesis, verifyReceipt } from "../../src/index.ts";
 import { Page } from "../support/clients/page.ts";

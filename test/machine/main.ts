@@ -37,8 +37,8 @@ await Promise.all([
   ...allCommands.map(({ load }) => load()),
   import("../../src/app/shared/import/index.ts"),
   import("../../src/cli/failure.ts"),
-  import("../../src/cli/threshold-keys/own-signatures.ts"),
-  import("../../src/cli/threshold-keys/linked-signatures.ts"),
+  import("../../src/app/client/changes/own-signatures.ts"),
+  import("../../src/app/client/changes/linked-signatures.ts"),
   import("../../src/cli/threshold-keys/signing-obstacles.ts"),
   import("../../testing/faults/index.ts"),
 ]);

@@ -15,8 +15,8 @@ const name = process.argv[2] as keyof typeof stories;
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all([
   ...allCommands.map(({ load }) => load()),
-  import("../../src/cli/threshold-keys/own-signatures.ts"),
-  import("../../src/cli/threshold-keys/linked-signatures.ts"),
+  import("../../src/app/client/changes/own-signatures.ts"),
+  import("../../src/app/client/changes/linked-signatures.ts"),
   import("../../src/cli/threshold-keys/signing-obstacles.ts"),
   import("../../src/cli/failure.ts"),
 ]);

@@ -1,8 +1,10 @@
 // `publisher pending` and `publisher approve`.
 
+import { approveBuild, listPendingUpdates } from "../../app/client/builders/index.ts";
 import {
   ApprovalNeededError,
   certifiedPolicy,
+  fetchChangeList,
   fetchRuleContext,
   RefusedError,
 } from "../../app/client/publish/index.ts";
@@ -13,12 +15,9 @@ import {
   type UpdateRecord,
 } from "../../core/mirror/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
-import { fetchChangeList } from "../lib/change-list.ts";
 import { type CommonOptions, loadRoleKey, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "../members/change.ts";
-import { approveBuild } from "./approve-build.ts";
-import { listPendingUpdates } from "./pending-builds.ts";
 
 export async function showPending(options: CommonOptions): Promise<void> {
   const trust = await loadNewestTrust(options);

@@ -1,10 +1,10 @@
+import { leafReader } from "../../app/client/builders/index.ts";
 import { certifiedPolicy } from "../../app/client/publish/index.ts";
 import { requestAny } from "../../app/client/verify/index.ts";
 import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { CodedError, type Digest } from "../../core/base/index.ts";
 import { fetchPublisherReceipt, type Session } from "../trees/update-details.ts";
-import { leafReader } from "./leaf-reader.ts";
 
 /**
  * Returns the builders of an update that put content at `TREE/PATH`, at or below a height. Returns `undefined` if it had

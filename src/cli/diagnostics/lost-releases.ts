@@ -1,33 +1,7 @@
-// An update can make an embargoed release fail. These functions say so, beforehand and afterwards.
-
-import { fetchReceipt, listEmbargoes } from "../../app/client/publish/index.ts";
-import { type MirrorClient, requestQuorum } from "../../app/client/verify/index.ts";
+import { fetchReceipt } from "../../app/client/publish/index.ts";
+import { requestQuorum } from "../../app/client/verify/index.ts";
 import { call, refusedReleaseEndpoint } from "../../app/shared/api/index.ts";
-import { isSealedTreeName, releasedTreeName } from "../../core/mirror/index.ts";
-import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
-import { printStderr } from "../lib/output.ts";
-
-/** Warns if a tree has a release that waits. Its paths are encrypted, so nobody can tell whether an update conflicts. */
-export async function warnOfWaitingRelease(
-  {
-    tree,
-    trust,
-    client,
-  }: { readonly tree: string; readonly trust: Trust; readonly client: MirrorClient },
-  head: VerifiedHead | undefined,
-): Promise<void> {
-  if (head?.trees === undefined) return;
-  // The list of trees is usually fetched already, so most updates need no request for this.
-  const trees = await client.list(head.trees);
-  if (!trees.some(({ name }) => isSealedTreeName(name) && releasedTreeName(name) === tree)) return;
-  // The publisher may have named servers that are down, which must not stop the update.
-  const embargoes = await listEmbargoes(trust, client.servers).catch(() => []);
-  for (const { id, tree: sealedTree, phase } of embargoes)
-    if (releasedTreeName(sealedTree) === tree && phase !== "void" && phase !== "over")
-      printStderr(
-        `warning: ${tree} has an embargoed release. If it changes any file that this update changes, the whole release will be refused. In that case, publish it again after: smalti embargo withdraw ${id.slice(0, 16)}`,
-      );
-}
+import type { Trust } from "../../core/proof/index.ts";
 
 /** Describes the newest embargoed release of a tree, if a receipt proves that it was refused. */
 export async function describeRefusedRelease(

@@ -1,7 +1,7 @@
 // Checks the arguments of `export`, and opens its client.
 
 import { isLink } from "../../app/client/links/index.ts";
-import { parseDelayedTarget } from "../../app/client/view/index.ts";
+import { checkTree, parseDelayedTarget } from "../../app/client/view/index.ts";
 import { checkWebRoot, type WebRootExportOptions } from "../../app/client/web-root/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { metadataNames } from "../../app/shared/static-layout/index.ts";
@@ -9,7 +9,6 @@ import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { readUserText } from "../../io/files/index.ts";
 import {
   type CommonOptions,
-  checkTree,
   genesisPath,
   homeDirectory,
   openClient,

@@ -19,7 +19,6 @@ import { loadGenesis } from "../../app/host/config/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { extractCredentials } from "../../app/shared/http/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
-import { isTreeName } from "../../core/mirror/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import {
   describeSecretPath,
@@ -108,15 +107,6 @@ function addServer(argument: string, previous: readonly string[] | undefined): r
       `--from takes addresses such as http://mirror.example:8080, not ${JSON.stringify(text.replace(/^.*@/s, "…@"))}. It takes every argument up to the next option, so put other arguments before it`,
     );
   return [...(previous ?? []), extractCredentials(address)];
-}
-
-/** Validates a tree name; call it before reading files or contacting servers. Throws USAGE. */
-export function checkTree(tree: string): void {
-  if (!isTreeName(tree))
-    throw new ConfigError(
-      "USAGE",
-      `${JSON.stringify(tree)} is not a valid tree name: use letters, digits, dots, dashes, underscores and plus signs, starting with a letter or digit, at most 64 characters`,
-    );
 }
 
 /** Parses a duration into seconds: `90`, `90s`, `15m`, `24h`, `7d`, or `none` for no bound. */

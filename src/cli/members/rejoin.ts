@@ -3,7 +3,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { exportTree } from "../../app/client/copy/index.ts";
-import { ApprovalNeededError, requestStatus, resubmit } from "../../app/client/publish/index.ts";
+import {
+  ApprovalNeededError,
+  fetchChangeList,
+  requestStatus,
+  resubmit,
+} from "../../app/client/publish/index.ts";
 import { EpochTrust, MirrorClient, NoticeBoard } from "../../app/client/verify/index.ts";
 import {
   admitGroupEndpoint,
@@ -25,7 +30,6 @@ import {
 } from "../../core/mirror/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import { networkAfterSplit, type SplitGroup } from "../../core/split/index.ts";
-import { fetchChangeList } from "../lib/change-list.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "./change.ts";

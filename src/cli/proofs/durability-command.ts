@@ -1,12 +1,12 @@
 import type { Command } from "commander";
 import { type DurabilityReport, fetchDurabilityReport } from "../../app/client/audit/index.ts";
+import { checkTree } from "../../app/client/view/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { type AuditedMirror, type Copies, countCopies } from "../../core/durability/index.ts";
 import { type NamedEntry, noticesTree } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
-  checkTree,
   openClient,
   selectServers,
   withOutput,

@@ -3,23 +3,22 @@ import { basename, dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { resolveDirectory, Selection } from "../../app/client/local/index.ts";
+import { DirectoryWatcher, publishOnChange } from "../../app/client/watch/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { runHost } from "../hosts/run-host.ts";
 import { homeDirectory, withHome } from "../lib/context.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
-import { exitCodeOf, exitCodes } from "../lib/output.ts";
+import { exitCodeOf, exitCodes, printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { loadNewestTrust } from "../members/change.ts";
 import { withSelection } from "../trees/filter-flags.ts";
 import { type PublishFlags, publish } from "../trees/publish-commands.ts";
 import { localUrl, publicUrl } from "./addresses.ts";
 import { announceAddresses } from "./announce-addresses.ts";
-import { DirectoryWatcher } from "./directory-watcher.ts";
 import { type HomeFlags, type PreparedHome, prepareHome } from "./prepare-home.ts";
-import { printServing } from "./serve-report.ts";
-import { publishOnChange, reportRetry } from "./watch-loop.ts";
+import { printServing, reportRetry } from "./serve-report.ts";
 
 /** Pauses before the first publication is repeated because too few writers are up. */
 const retryMs = { first: 2000, max: 60_000 };
@@ -132,6 +131,8 @@ async function publishThrough(
     await publishOnChange(watcher, {
       publish: (importer) => publishWith({ importer }),
       isPublished,
+      warn: printStderr,
+      onFailure: reportRetry,
       followsLinks: flags.copyLinks === true,
     });
   } finally {

@@ -1,5 +1,6 @@
 import { formatLink } from "../../app/shared/genesis/index.ts";
 import type { Network } from "../../core/committee/index.ts";
+import { reportFailure } from "../failure.ts";
 import { isLoopback } from "../hosts/loopback.ts";
 import { warnIfWeak } from "../hosts/weak-committee.ts";
 import { printLine, printStderr } from "../lib/output.ts";
@@ -31,4 +32,10 @@ function warnOfSoleWriter({ writers: [writer] }: Network, { listen, external }: 
     printStderr(
       `warning: the link address ${writer.address} is loopback; before writers on other machines join, add: --net 0.0.0.0:26656 --net-external HOST:26656`,
     );
+}
+
+/** Prints why a publication failed that will be repeated. */
+export async function reportRetry(error: unknown): Promise<void> {
+  await reportFailure(error);
+  printStderr("still serving the last published state; publishing will be retried");
 }

@@ -1,7 +1,8 @@
 import type { Command } from "commander";
+import { checkTree } from "../../app/client/view/index.ts";
 import { expeditedTree } from "../../app/client/waiting-period/index.ts";
 import { pc } from "../lib/colours.ts";
-import { checkTree, openClient } from "../lib/context.ts";
+import { openClient } from "../lib/context.ts";
 import { printJson, printLine } from "../lib/output.ts";
 import { publishText } from "./publish-text.ts";
 import { type ReadOptions, withReadOptions } from "./reading.ts";

@@ -2,14 +2,8 @@
 
 import { closeSync, openSync, readSync } from "node:fs";
 import { type Command, Option } from "commander";
-import {
-  correctRules,
-  excludedBy,
-  type FilterRule,
-  textLines,
-} from "../../app/client/local/index.ts";
+import { excludedBy, type FilterRule, textLines, warnOnce } from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { BoundedSet } from "../../core/base/index.ts";
 import { sha256Text } from "../../core/crypto/index.ts";
 import { printStderr } from "../lib/output.ts";
 
@@ -74,22 +68,8 @@ export function deleteExcludedOption(): Option {
   ).implies({ delete: true });
 }
 
-/** Bound: a scan may read a `.smaltiignore` again, and `serve --watch` scans again and again. */
-const namedSlips = new BoundedSet<string>(4096, "all");
-
-/** Prints a slip in a pattern, once. */
-export function warnOfSlip(message: string): void {
-  if (!namedSlips.has(message)) printStderr(`warning: ${message}`);
-  namedSlips.add(message);
-}
-
-/** Returns the rules for a local directory, or else a tree, with their slips named and corrected. */
-export function rulesFor(
-  directory: string | undefined,
-  { filter }: FilterFlags,
-): readonly FilterRule[] {
-  return correctRules(filter, { directory, onWarning: warnOfSlip });
-}
+/** Prints a slip in a pattern, once, although `serve --watch` scans again and again. */
+export const warnOfSlip: (message: string) => void = warnOnce(printStderr);
 
 /** Identifies a filter, for records that hold only while it stays the same. Empty if there is none. */
 export function filterIdentity({ filter = [], deleteExcluded = false }: FilterFlags): string {

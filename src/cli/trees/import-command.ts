@@ -3,7 +3,10 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
+import { Omissions } from "../../app/client/changes/index.ts";
+import { fetchAndPublish } from "../../app/client/import-run/index.ts";
 import { excludedBy } from "../../app/client/local/index.ts";
+import { checkTree } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { currentBandwidth } from "../../app/shared/http/index.ts";
 import {
@@ -19,7 +22,7 @@ import {
 import { bytesText, limits } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
-import { checkTree, loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
+import { loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
@@ -28,8 +31,6 @@ import { addTimeoutOption } from "../lib/timeout-flag.ts";
 import { deleteExcludedOption, filterIdentity, withFilter } from "./filter-flags.ts";
 import { withImportCache } from "./import-cache.ts";
 import { withImportMetrics } from "./import-metrics.ts";
-import { fetchAndPublish } from "./import-run.ts";
-import { Omissions } from "./omissions.ts";
 import { type PublishFlags, publish } from "./publish-commands.ts";
 
 interface ImportFlags extends PublishFlags {
@@ -161,17 +162,18 @@ async function importOnce(
   const staging = stagingDirectory(spec, tree, flags.cache);
   const { keep: isKeeping = false, ...options } = flags;
   const filter = { rules: flags.filter ?? [], excludes: excludedBy(flags.filter) };
-  let omissions = new Omissions();
+  let omissions = new Omissions(printStderr);
   await fetchAndPublish({
     source,
     staging,
     isKeeping,
+    warn: printStderr,
     isDryRun: flags.dryRun === true,
     filter: filterIdentity(flags),
     excludes: filter.excludes,
     isStrict: flags.strict === true,
     fetch: (progress, published) => {
-      omissions = new Omissions();
+      omissions = new Omissions(printStderr);
       // A local directory is read in place.
       const label = flags.output === "json" || spec.kind === "dir" ? undefined : spec.url;
       return withProgress(label, (shown) =>

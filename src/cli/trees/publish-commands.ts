@@ -1,21 +1,15 @@
-import { stat } from "node:fs/promises";
+import { join } from "node:path";
 import { type Command, Option } from "commander";
-import { LostContent, type Supplied } from "../../app/client/publish/index.ts";
+import { localUpdate } from "../../app/client/update/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
-import { selectServers, withOutput, withTrust } from "../lib/context.ts";
+import { homeDirectory, withOutput, withTrust } from "../lib/context.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
-import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { futureTime } from "../lib/time-flag.ts";
-import type { Compare } from "./compared.ts";
-import { compareDirectory } from "./directory-changes.ts";
-import { compareFile } from "./file-changes.ts";
 import { withSelection } from "./filter-flags.ts";
-import { collectChanges } from "./local-changes.ts";
-import { parseAddress } from "./tree-address.ts";
-import { type UpdateFlags, updateTree } from "./update-tree.ts";
+import { runUpdate, type UpdateFlags } from "./run-update.ts";
 
 export type PublishFlags = Omit<UpdateFlags, "isEdit">;
 
@@ -67,7 +61,6 @@ export function publishCommand(program: Command): void {
 
 /** Publishes the directory or file `name` at `target`, a `TREE[/PATH]`, and prints the result. */
 export async function publish(name: string, target: string, options: PublishFlags): Promise<void> {
-  const { tree, path, writtenPath } = parseAddress(target);
   if (options.filesFrom === undefined && options.from0 === true)
     throw new ConfigError("USAGE", "--from0 needs --files-from");
   if (options.filesFrom === "-" && options.isFilterFromStdin === true)
@@ -75,33 +68,6 @@ export async function publish(name: string, target: string, options: PublishFlag
       "USAGE",
       "--files-from and --exclude-from cannot both read standard input; give one of them a file",
     );
-  const isFile =
-    options.importer === undefined && (await stat(name).catch(() => undefined))?.isFile() === true;
-  const compare: Compare = (remote, flags) =>
-    isFile
-      ? compareFile({ name, path: writtenPath }, remote, flags)
-      : compareDirectory({ name, path }, remote, flags);
-  await updateTree(tree, options, async (remote) => {
-    const isRepairing = options.checksum === true && options.dryRun !== true;
-    const lost = isRepairing
-      ? await LostContent.of(selectServers(options, remote.trust), reportUnlisted)
-      : undefined;
-    const changes = await collectChanges(compare, remote, { ...options, lost });
-    for await (const supplied of lost?.supply() ?? []) reportSupplied(supplied);
-    return changes;
-  });
-}
-
-function reportUnlisted(server: string, reason: string): void {
-  printStderr(`warning: cannot list all content that ${server} has lost: ${reason}`);
-}
-
-function reportSupplied({ server, file, failure }: Supplied): void {
-  const name = JSON.stringify(file);
-  if (failure === undefined)
-    printStderr(`${server} had lost the content of ${name}, and has it again`);
-  else
-    printStderr(
-      `warning: ${server} has lost the content of ${name}, and did not take it: ${failure}`,
-    );
+  const cacheDirectory = join(homeDirectory(options), "cache");
+  await runUpdate(await localUpdate(name, target, { ...options, cacheDirectory }), options);
 }

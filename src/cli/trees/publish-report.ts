@@ -1,3 +1,4 @@
+import type { ChangeKind, StreamedPlan } from "../../app/client/changes/index.ts";
 import type {
   Published,
   PublishedEmbargo,
@@ -11,7 +12,6 @@ import type { CommonOptions } from "../lib/context.ts";
 import { printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
-import type { ChangeKind, StreamedPlan } from "./publish-plan.ts";
 
 /** Milliseconds between two notes on the progress of a staged update. */
 const stagedNoteMs = 60_000;

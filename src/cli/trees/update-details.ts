@@ -1,5 +1,6 @@
 // Who published a height, and how much it changed. Both are verified: a server can withhold them, but not invent them.
 
+import { withBuilders } from "../../app/client/builders/index.ts";
 import { certifiedPolicy, compareTrees, requestStatus } from "../../app/client/publish/index.ts";
 import {
   type EpochTrust,
@@ -17,7 +18,7 @@ import {
   signedSource,
 } from "../../core/mirror/index.ts";
 import type { VerifiedReceipt } from "../../core/proof/index.ts";
-import { buildersText, withBuilders } from "../builders/builder-names.ts";
+import { buildersText } from "../builders/builder-names.ts";
 
 /** Counting stops after about this many changes of one height. */
 const countedChangesMax = 50_000;

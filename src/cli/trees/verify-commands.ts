@@ -3,6 +3,7 @@ import { basename } from "node:path";
 import type { Command } from "commander";
 import { compareLocal } from "../../app/client/copy/index.ts";
 import {
+  correctRules,
   excludedBy,
   LocalTreeError,
   refuseExcludedFile,
@@ -10,6 +11,7 @@ import {
   scanFile,
 } from "../../app/client/local/index.ts";
 import type { VerifiedView } from "../../app/client/view/index.ts";
+import { checkTree } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Difference } from "../../core/mirror/index.ts";
@@ -17,9 +19,9 @@ import { verifyReceipt } from "../../core/proof/index.ts";
 import { readUserText } from "../../io/files/index.ts";
 import { printBuilders } from "../builders/builder-names.ts";
 import { pc } from "../lib/colours.ts";
-import { type CommonOptions, checkTree, loadTrust } from "../lib/context.ts";
+import { type CommonOptions, loadTrust } from "../lib/context.ts";
 import { exitCodeOf, printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
-import { type FilterFlags, rulesFor, withFilter } from "./filter-flags.ts";
+import { type FilterFlags, warnOfSlip, withFilter } from "./filter-flags.ts";
 import { openTarget } from "./open-target.ts";
 import { diffPath, type PathChange, type ReadOptions, withReadOptions } from "./reading.ts";
 
@@ -123,7 +125,7 @@ async function compare(
     {
       root: entry.root,
       directory,
-      excludes: excludedBy(rulesFor(directory, flags)),
+      excludes: excludedBy(correctRules(flags.filter, { directory, onWarning: warnOfSlip })),
       onUnpublished,
     },
     onDifference,

@@ -5,6 +5,7 @@
  * `embargo.ts` an embargoed release.
  */
 
+export { fetchChangeList } from "./change-list.ts";
 export { compareIndex, compareTrees, type OrderedDifference } from "./compare-tries.ts";
 export {
   asDirectory,

@@ -21,10 +21,15 @@ export class ScanFiles {
   readonly #stem: string | undefined;
 
   /**
-   * Opens the files of the directory `root`, a real path. If `caches` is not writable, or inside `root`, the scan gets a
+   * Opens the files of the directory `root`, a real path. If `caches` is absent, not writable, or inside `root`, the scan gets a
    * temporary file.
    */
-  constructor(caches: string, root: string) {
+  constructor(caches: string | undefined, root: string) {
+    if (caches === undefined) {
+      this.unfinished = [];
+      this.current = ScanIndex.create(ScratchFile.temporary());
+      return;
+    }
     const stem = scanCacheStem(caches, root);
     this.previous = tryOpen(`${stem}.index`);
     this.unfinished = keepLongestUnfinished(stem).flatMap((path) => tryOpen(path) ?? []);

@@ -3,5 +3,5 @@
  * notices that apply to it. Start with `view.ts`.
  */
 
-export { parseDelayedTarget, splitTarget } from "./parse-target.ts";
+export { checkTree, parseDelayedTarget, splitTarget } from "./parse-target.ts";
 export { openView, selectState, VerifiedView, type ViewOptions } from "./view.ts";

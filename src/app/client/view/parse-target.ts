@@ -1,3 +1,4 @@
+import { isTreeName } from "../../../core/mirror/index.ts";
 import { parsePin } from "../../shared/api/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 
@@ -23,4 +24,13 @@ export function parseDelayedTarget(
       `${JSON.stringify(first)} is not a waiting period; write a positive whole number and s, m, h or d, such as @-7d`,
     );
   return { periodMs: pin.periodMs, target };
+}
+
+/** Validates a tree name; call it before reading files or contacting servers. Throws USAGE. */
+export function checkTree(tree: string): void {
+  if (!isTreeName(tree))
+    throw new ConfigError(
+      "USAGE",
+      `${JSON.stringify(tree)} is not a valid tree name: use letters, digits, dots, dashes, underscores and plus signs, starting with a letter or digit, at most 64 characters`,
+    );
 }

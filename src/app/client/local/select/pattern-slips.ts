@@ -4,6 +4,7 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { join, posix, resolve } from "node:path";
+import { BoundedSet } from "../../../../core/base/index.ts";
 import { realPath } from "../real-path.ts";
 import type { FilterRule } from "./filter-rules.ts";
 
@@ -98,4 +99,13 @@ function withoutBase(pattern: string, directory: string | undefined): string {
         (one.startsWith("../") || !existsSync(join(directory, one))),
     );
   return base === undefined ? anchored : path.slice(base.length - 1);
+}
+
+/** Returns a function that passes each slip on once. A scan may read a `.smaltiignore` several times. */
+export function warnOnce(warn: (message: string) => void): (message: string) => void {
+  const named = new BoundedSet<string>(4096, "all");
+  return (message) => {
+    if (!named.has(message)) warn(`warning: ${message}`);
+    named.add(message);
+  };
 }

@@ -1,0 +1,49 @@
+import { CodedError } from "../../../core/base/index.ts";
+import type { Change } from "../../../core/mirror/index.ts";
+import type { Spool } from "../local/index.ts";
+import type { OrderedDifference } from "../publish/index.ts";
+import { NoticeBoard } from "../verify/index.ts";
+import type { Remote } from "./compared.ts";
+
+/**
+ * Drops the changes that would add taken-down content, and reports them. The writers would refuse every import for as
+ * long as the source has such a file. Returns `differences` itself if there is no notice, and otherwise `into`.
+ */
+export async function withoutTakenDown(
+  differences: Spool<OrderedDifference>,
+  { client, head, tree, warn }: Remote,
+  into: Spool<OrderedDifference>,
+): Promise<Spool<OrderedDifference>> {
+  if (differences.length === 0) return differences;
+  const takedowns = await (await NoticeBoard.open(client, await head)).lookupBelow(tree);
+  if (takedowns === undefined) return differences;
+  let first: string | undefined;
+  for (const difference of differences) {
+    const { path, after } = difference;
+    await takedowns.load([after]);
+    if (takedowns.find(path, after) !== undefined) first ??= path;
+    else into.push(difference);
+  }
+  const others = differences.length - into.length - 1;
+  if (first !== undefined)
+    warn(
+      `skipped, since the content was taken down: ${JSON.stringify(first)}${others > 0 ? ` and ${others} more` : ""}; see: smalti takedown ls`,
+    );
+  return into;
+}
+
+/** Throws TAKEN_DOWN if an embargoed release adds taken-down content. The writers would notice only at its end. */
+export async function refuseTakenDownRelease(
+  changes: AsyncIterable<Change>,
+  { client, head, tree }: Remote,
+): Promise<void> {
+  const findNotice = await (await NoticeBoard.open(client, await head)).privateLookupBelow(tree);
+  if (findNotice === undefined) return;
+  for await (const { path, leaf } of changes) {
+    if (findNotice(path, leaf) !== undefined)
+      throw new CodedError(
+        "TAKEN_DOWN",
+        `the content of ${JSON.stringify(path)} was taken down; leave the file out, or see: smalti takedown ls`,
+      );
+  }
+}

@@ -1,0 +1,96 @@
+// One run of an import: fetches a source into its staging directory, publishes that, and deletes what is no longer needed.
+
+import { CodedError } from "../../../core/base/index.ts";
+import { type ImportProgress, PublishedFiles, type Source } from "../../shared/import/index.ts";
+import type { Comparison, ImportHooks, Warn } from "../changes/index.ts";
+import type { PathTest } from "../local/index.ts";
+import { overlayOf } from "../publish/index.ts";
+import { ImportJournal } from "./import-journal.ts";
+
+/** The two steps of an import, and how it publishes. */
+export interface ImportRun {
+  readonly source: Source;
+  readonly staging: string;
+  readonly isDryRun: boolean;
+  readonly isKeeping: boolean;
+  readonly isStrict: boolean;
+  /** Identifies the filter rules, if there are any. */
+  readonly filter?: string;
+  readonly warn?: Warn;
+  readonly excludes?: PathTest;
+  /** Calls `source.fetch`, and reports its progress. */
+  readonly fetch: (
+    progress: Pick<ImportProgress, "onChanged">,
+    published?: PublishedFiles,
+  ) => Promise<string>;
+  readonly publish: (directory: string, hooks: ImportHooks) => Promise<void>;
+}
+
+/** The update needs files whose content the staging directory no longer has. */
+class ContentGoneError extends CodedError {}
+
+/** Fetches and publishes a source once. */
+export async function fetchAndPublish(run: ImportRun): Promise<void> {
+  if (run.source.reportsChanges === true) return publishReported(run);
+  const published = await PublishedFiles.open(run.staging);
+  try {
+    await publishStaged(run, published);
+  } catch (error) {
+    if (!(error instanceof ContentGoneError)) throw error;
+    run.warn?.("note: the update needs files that are no longer in the cache; fetching them again");
+    await publishStaged(run, published);
+  }
+}
+
+async function publishReported(run: ImportRun): Promise<void> {
+  const { staging, isKeeping, isStrict, filter = "" } = run;
+  const journal = await ImportJournal.begin(staging, { isKeeping, isStrict, filter });
+  try {
+    await publish(run, await run.fetch({ onChanged: (path) => journal.add(path) }), journal);
+  } finally {
+    journal.close();
+  }
+}
+
+async function publishStaged(run: ImportRun, published: PublishedFiles): Promise<void> {
+  const directory = await run.fetch({}, published);
+  await publish(run, directory, {
+    overlay: overlayOf(published.files),
+    onLeaf: (path, leaf) => published.noteLeaf(path, leaf),
+    onCompared: async (comparison) =>
+      run.isDryRun ? undefined : requireContent(comparison, published, run),
+  });
+  if (!run.isDryRun) await published.release(directory);
+}
+
+async function publish(run: ImportRun, directory: string, hooks: ImportHooks): Promise<void> {
+  let isPublished = false;
+  try {
+    await run.publish(directory, hooks);
+    isPublished = !run.isDryRun;
+  } finally {
+    if (!isPublished) await run.source.onNotPublished?.(run.staging);
+  }
+}
+
+/**
+ * Forgets the files that would have to be uploaded although their content is gone, and throws if there are any. Also
+ * throws if a file of the source would leave the tree because a concurrent import has deleted the staged copy.
+ */
+function requireContent(
+  { differences }: Comparison,
+  published: PublishedFiles,
+  { excludes }: ImportRun,
+): void {
+  const known = published.files.size;
+  let hasVanished = false;
+  for (const { path, after, isReplaced } of differences)
+    if (after !== undefined) published.forget(path);
+    else
+      hasVanished ||= !isReplaced && published.isUnseen(path) && excludes?.(path, false) !== true;
+  if (hasVanished || published.files.size < known)
+    throw new ContentGoneError(
+      "CONFLICT",
+      "another publisher or import changed the tree or the cache during the import; run the command again",
+    );
+}
