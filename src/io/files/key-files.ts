@@ -47,6 +47,10 @@ export async function createSecretFile(path: string, content: string | Uint8Arra
   try {
     await handle.writeFile(content);
     await handle.sync();
+  } catch (error) {
+    // The next attempt would take the incomplete file for a key.
+    await unlink(path).catch(() => undefined);
+    throw error;
   } finally {
     await handle.close();
   }

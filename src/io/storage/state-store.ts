@@ -1,9 +1,9 @@
-import { mkdir } from "node:fs/promises";
+import { access, mkdir } from "node:fs/promises";
 import { constants } from "node:os";
-import { dirname } from "node:path";
+import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Overlay } from "../../core/base/index.ts";
-import { diskSpace, PinnedPath, syncDirectory } from "../files/index.ts";
+import { diskSpace, ignoreAbsent, PinnedPath, syncDirectory } from "../files/index.ts";
 import {
   DiskFullError,
   type FrozenState,
@@ -26,12 +26,12 @@ function* resolveEntries(entries: Entries): Iterable<readonly [string, Uint8Arra
   for (const [key, value] of entries.entries()) yield [key, resolveValue(value)];
 }
 
-/** Opens the state store in a directory, or creates it. Throws STORAGE_STATE_CORRUPT. */
+/** Opens the state store in a directory, or creates it. Throws STORAGE_OPEN_FAILED, STORAGE_STATE_CORRUPT. */
 export async function openStateStore(
   directory: string,
   options: StateStoreOptions = {},
 ): Promise<LmdbStateStore> {
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await requireAccess(directory);
   const store = openDatabase(directory, options);
   try {
     // LMDB syncs its file, but not the names that lead to it. No log can restore a store of registers.
@@ -41,6 +41,18 @@ export async function openStateStore(
     throw error;
   }
   return store;
+}
+
+/** LMDB crashes on a lock file that it cannot open, and its other errors would pass for damage. */
+async function requireAccess(directory: string): Promise<void> {
+  try {
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    for (const name of ["data.mdb", "lock.mdb"])
+      await access(join(directory, name), constants.R_OK | constants.W_OK).catch(ignoreAbsent);
+  } catch (cause) {
+    const message = `cannot open the state store ${directory}: ${(cause as Error).message}; mount or repair the disk, or correct its permissions, and start again`;
+    throw new StorageError("STORAGE_OPEN_FAILED", message, { cause });
+  }
 }
 
 function openDatabase(directory: string, options: StateStoreOptions): LmdbStateStore {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { readdir, rename, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { type HostProcess, type Net, smalti, startNet } from "../../support/hosts/net.ts";
@@ -45,6 +45,26 @@ describe("a sole writer has no peer to recover from", () => {
       await writer.start();
       await publish(`epoch ${epoch}`);
     });
+
+  test("without its registers, it exits until they are back or given up", async () => {
+    await net.must("ref", "set", "stable", "one");
+    await writer.end();
+    const registers = join(data, "registers");
+    await rename(registers, `${data}.registers`);
+    await mkdir(registers);
+    let cure = "";
+    for (const command of ["start", "fsck"]) {
+      const ran = await smalti([command], { home: writer.host.home, killAfterMs: 20_000 });
+      cure = /mkdir -p (\S+) \[STORAGE_DATA_LOST/.exec(ran.stderr)?.[1] ?? assert.fail(ran.stderr);
+    }
+    await mkdir(cure, { recursive: true });
+    await writer.start();
+    await writer.end();
+    await rm(registers, { recursive: true });
+    await rename(`${data}.registers`, registers);
+    await writer.start();
+    assert.match(await net.must("ref", "get", "stable"), /^one/);
+  });
 
   test("without its guard, it keeps serving, and reports that it cannot sign", async () => {
     await writer.end();

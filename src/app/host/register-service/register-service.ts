@@ -1,4 +1,4 @@
-import { access } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import {
@@ -14,7 +14,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { mayRegister } from "../../../core/mirror/index.ts";
 import { decodeRequest, encodeReading, type RegisterRecord } from "../../../core/register/index.ts";
-import { type LoadedKey, replaceFile } from "../../../io/files/index.ts";
+import { type LoadedKey, replaceFile, unlessAbsent } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { sodiumSigner } from "../../../io/signatures/index.ts";
 import {
@@ -109,13 +109,16 @@ export class RegisterService implements Service {
     // The marker is outside that directory. If an operator removes a damaged directory, it shows that there was one.
     const marker = join(dataDirectory, `registers-${network.group.slice(0, 16)}`);
     const isMember = network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
-    if (!isMember && !(await isFile(marker)) && !(await isFile(directory))) return;
+    const hasMarker = await exists(marker);
+    // With a new store, a sole writer whose volume is absent would deny old values, and lose new ones.
+    const lacksOnlyCopy = network.writers.length === 1 && self !== undefined && !isIntact;
+    if ((!isMember || lacksOnlyCopy) && !hasMarker && !(await exists(directory))) return;
     this.#host ??= await this.#open(deps, directory);
-    const isLost = !this.#host.isKnown && (await isFile(marker));
+    const isLost = !this.#host.isKnown && hasMarker;
     const seat =
       self === undefined ? undefined : await loadWriterIdentity(network, self, keysDirectory);
     await this.#host.enter(network, { writer: seat, isIntact: isIntact && !isLost });
-    if (!(await isFile(marker))) await replaceFile(marker, "");
+    if (!hasMarker) await replaceFile(marker, "");
   }
 
   async #open({ verifier, nodeKey }: RegisterDeps, directory: string): Promise<RegisterReplica> {
@@ -244,11 +247,8 @@ export class RegisterService implements Service {
 /** Rows of a listing that are built before yielding to the event loop. */
 const rowsPerYield = 128;
 
-const isFile = (path: string): Promise<boolean> =>
-  access(path).then(
-    () => true,
-    () => false,
-  );
+const exists = async (path: string): Promise<boolean> =>
+  (await unlessAbsent(path, stat)) !== undefined;
 
 async function loadWriterIdentity(
   { configuration }: Network,

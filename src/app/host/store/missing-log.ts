@@ -1,5 +1,6 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
+import { shellQuote } from "../../../core/base/index.ts";
 import { listIfPresent } from "../../../io/files/index.ts";
 import { type FileSystem, type StateStore, StorageError } from "../../../io/ports/index.ts";
 import { refuseUnmountedBlobs } from "../../../io/storage/index.ts";
@@ -25,10 +26,25 @@ export async function hasLog(directory: string): Promise<boolean> {
 
 /**
  * For a host whose content no other one can restore: throws STORAGE_DATA_LOST if it has run before, and a volume with
- * content seems to be absent. The evidence is the write-ahead log, since the state may be absent too.
+ * content or registers seems to be absent. The evidence is the write-ahead log, since the state may be absent too.
  */
 export async function refuseMissingContent(directory: string): Promise<void> {
-  if (await hasLog(directory)) await refuseUnmountedBlobs(join(directory, "blobs"));
+  if (!(await hasLog(directory))) return;
+  await refuseUnmountedBlobs(join(directory, "blobs"));
+  await refuseMissingRegisters(directory);
+}
+
+/** The file `registers-GROUP` shows that there was a store in `registers/GROUP`. */
+async function refuseMissingRegisters(directory: string): Promise<void> {
+  for (const marker of await listIfPresent(directory)) {
+    if (!/^registers-[0-9a-f]{16}$/.test(marker)) continue;
+    const store = join(directory, marker.replace("-", "/"));
+    if ((await listIfPresent(store)).length === 0)
+      throw new StorageError(
+        "STORAGE_DATA_LOST",
+        `${store} is missing or empty, but this host has kept registers there. Mount or restore that directory; nothing was changed. If it is lost, start without them: mkdir -p ${shellQuote(store)}/lost`,
+      );
+  }
 }
 
 /**
