@@ -1,3 +1,4 @@
+import { constants as fileConstants } from "node:fs";
 import { access, mkdir } from "node:fs/promises";
 import { constants } from "node:os";
 import { dirname, join } from "node:path";
@@ -48,7 +49,9 @@ async function requireAccess(directory: string): Promise<void> {
   try {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     for (const name of ["data.mdb", "lock.mdb"])
-      await access(join(directory, name), constants.R_OK | constants.W_OK).catch(ignoreAbsent);
+      await access(join(directory, name), fileConstants.R_OK | fileConstants.W_OK).catch(
+        ignoreAbsent,
+      );
   } catch (cause) {
     const message = `cannot open the state store ${directory}: ${(cause as Error).message}; mount or repair the disk, or correct its permissions, and start again`;
     throw new StorageError("STORAGE_OPEN_FAILED", message, { cause });
