@@ -75,6 +75,7 @@ export {
 export {
   exportWebRoot,
   type WebRootExportOptions,
+  type WebRootLinkOptions,
   type WebRootUpdate,
 } from "./app/client/web-root/index.ts";
 export { type Config, loadGenesis, version } from "./app/host/config/index.ts";

@@ -2,7 +2,11 @@
 
 import { isLink } from "../../app/client/links/index.ts";
 import { checkTree, parseDelayedTarget } from "../../app/client/view/index.ts";
-import { checkWebRoot, type WebRootExportOptions } from "../../app/client/web-root/index.ts";
+import {
+  checkWebRoot,
+  linkedSource,
+  type WebRootExportOptions,
+} from "../../app/client/web-root/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { metadataNames } from "../../app/shared/static-layout/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
@@ -86,13 +90,7 @@ async function openLink(link: string, flags: ExportFlags): Promise<Source> {
       `${JSON.stringify(link)} is not a download link; to choose trees: smalti export DIR --tree NAME`,
     );
   const { view, linked } = await openLinkTarget(link, flags);
-  const { client, target } = view;
-  const [first = ""] = linked.names;
-  const periodMs = parseDelayedTarget(first)?.periodMs;
-  if (target.includes("/") || (first.startsWith("@") && periodMs === undefined))
-    throw usage(
-      "export writes whole trees at the newest height; use the link of a tree, or: smalti get LINK",
-    );
-  const trees = treesWith(target, flags);
-  return { client, trees, periodMs, genesis: linked.text };
+  const source = linkedSource(view, linked, { trees: flags.tree });
+  for (const tree of source.trees ?? []) checkExportable(tree);
+  return source;
 }

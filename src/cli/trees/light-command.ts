@@ -1,13 +1,14 @@
 import type { Command } from "commander";
 import { InvalidArgumentError } from "commander";
 import { type LinkedMirror, parseLink } from "../../app/client/links/index.ts";
-import { NoHonestServerError } from "../../app/client/verify/index.ts";
+import { AbsentError, NoHonestServerError } from "../../app/client/verify/index.ts";
 import { parseDelayedTarget } from "../../app/client/view/index.ts";
 import { splitEndpoint } from "../../app/host/config/index.ts";
 import { AccessLog } from "../../app/host/gateway/index.ts";
 import { openLight } from "../../app/host/light/index.ts";
 import { lightStatusRoute, urlAt } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { codeOf } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
@@ -74,8 +75,14 @@ async function findLinked(link: string, flags: LightFlags): Promise<LinkedMirror
   try {
     return (await openLinkTarget(link, flags)).linked;
   } catch (error) {
-    if (flags.cache === undefined || !(error instanceof NoHonestServerError)) throw error;
-    return trustLink(parseLink(link), flags);
+    const isDown =
+      flags.cache !== undefined &&
+      (error instanceof NoHonestServerError || codeOf(error) === "ROLLED_BACK");
+    if (!isDown && !(error instanceof AbsentError)) throw error;
+    const linked = await trustLink(parseLink(link), flags);
+    // The list of trees may be younger than the waiting period.
+    if (!isDown && parseDelayedTarget(linked.names.join("/"))?.target !== "") throw error;
+    return linked;
   }
 }
 

@@ -3,12 +3,12 @@ import { basename } from "node:path";
 import type { Command } from "commander";
 import { compareLocal } from "../../app/client/copy/index.ts";
 import {
-  correctRules,
   excludedBy,
   LocalTreeError,
   refuseExcludedFile,
   Spool,
   scanFile,
+  warnIfFutile,
 } from "../../app/client/local/index.ts";
 import type { VerifiedView } from "../../app/client/view/index.ts";
 import { checkTree } from "../../app/client/view/index.ts";
@@ -120,12 +120,13 @@ async function compare(
   }
   if (entry.kind !== "directory")
     throw new ConfigError("USAGE", `${directory} is a directory, and ${target} is not`);
+  for (const { pattern } of flags.filter ?? []) warnIfFutile(pattern, { onWarning: warnOfSlip });
   return compareLocal(
     client,
     {
       root: entry.root,
       directory,
-      excludes: excludedBy(correctRules(flags.filter, { directory, onWarning: warnOfSlip })),
+      excludes: excludedBy(flags.filter),
       onUnpublished,
     },
     onDifference,

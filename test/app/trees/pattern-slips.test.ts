@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, relative } from "node:path";
+import { basename, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import {
-  correctRules,
+  type FilterRule,
   LineReader,
   Selection,
   textLines,
@@ -18,54 +18,82 @@ function sourceOf(t: TestContext): string {
   return directory;
 }
 
-/** Applies a pattern as a flag, and as a line of `.smaltiignore`. */
-function check(directory: string, pattern: string, expected: { left: string[]; warnings: number }) {
-  writeFileSync(join(directory, ".smaltiignore"), pattern);
-  for (const usesIgnores of [false, true]) {
-    let warnings = 0;
-    const onWarning = () => void warnings++;
-    const rules = usesIgnores
-      ? []
-      : correctRules([{ action: "exclude", pattern }], { directory, onWarning });
-    const { excludes } = new Selection(directory, { rules, usesIgnores, onWarning });
-    const left = ["private/key", "public"].filter((path) => !excludes(path, false));
-    assert.deepEqual({ left, warnings }, expected, pattern);
-  }
+/** Returns what happens to `private/key` under a pattern: as a flag, and as a line of `.smaltiignore`. */
+function outcomes(directory: string, pattern: string, exempt?: string): string[] {
+  writeFileSync(join(directory, ".smaltiignore"), exempt ? `!${exempt}\n${pattern}` : pattern);
+  const flags: FilterRule[] = [{ action: "exclude", pattern }];
+  if (exempt) flags.push({ action: "include", pattern: exempt });
+  return [false, true].map((usesIgnores) => {
+    let outcome = "sent";
+    const onWarning = (): void => {
+      outcome = "named";
+    };
+    const selection = new Selection(directory, {
+      rules: usesIgnores ? [] : flags,
+      usesIgnores,
+      onWarning,
+    });
+    if (selection.excludes("private/key", false)) return "excluded";
+    try {
+      selection.refuseSlip("private/key");
+      return outcome;
+    } catch (error) {
+      return String(error).includes(pattern) ? "refused" : String(error);
+    }
+  });
 }
 
-test("an evident slip in a pattern is named, and what it means is left out", (t) => {
+test("a file that a pattern misses by a slip is refused, and a pattern that cannot match is named", (t) => {
   const directory = sourceOf(t);
-  for (const pattern of [
-    "./private",
-    `${directory}/private`,
-    `${relative("", directory)}/private`,
-    " private",
-    "private\t",
-    '"private"',
-    "private # keys",
-    "private\\key",
-    ".\\private\\*",
-    "private//key",
-    "private/key/",
-    "{private,other}",
-  ])
-    check(directory, pattern, { left: ["public"], warnings: 1 });
-});
-
-test("a doubtful pattern is named, and an ordinary one is not", (t) => {
-  const directory = sourceOf(t);
-  const left = ["private/key", "public"];
-  for (const pattern of ["../private", "^private", "*.key,*.pem", "$HOME/private"])
-    check(directory, pattern, { left, warnings: 1 });
-  for (const pattern of ["*.tmp", "/build/", "*,v", "*~", "~$*", "my file", "\\#*", "**/a/**"])
-    check(directory, pattern, { left, warnings: 0 });
-});
-
-test("a slip in an include rule never includes more", (t) => {
-  const rules = [{ action: "include", pattern: "./private" }] as const;
-  const onWarning = t.mock.fn();
-  assert.deepEqual(correctRules(rules, { directory: sourceOf(t), onWarning }), rules);
-  assert.equal(onWarning.mock.callCount(), 1);
+  const own = basename(directory);
+  mkdirSync(join(directory, own));
+  const table = {
+    refused: [
+      "./private",
+      `${directory}/private`,
+      `../${own}/private`,
+      `${own}/private`,
+      " private",
+      "private\t",
+      '"private"',
+      "“key”",
+      "key\u200b",
+      "private #keys",
+      "* # all",
+      " *",
+      "private\\key",
+      ".\\private\\*",
+      "private//key",
+      "{a, private}/{b,key}",
+      "key,*.pem",
+      "^key$",
+      " - key",
+    ],
+    named: ["../private", "./other", "^other", "$HOME/private"],
+    sent: [
+      "*.tmp",
+      "/build/",
+      "key/",
+      "*,v",
+      "*~",
+      "~$*",
+      "my key",
+      "\\#*",
+      "*#",
+      "\\*",
+      "$RECYCLE.BIN/",
+      "{a,b}",
+    ],
+    excluded: ["private", "/private/*"],
+  };
+  for (const [outcome, patterns] of Object.entries(table))
+    for (const pattern of patterns)
+      assert.deepEqual(outcomes(directory, pattern), [outcome, outcome], pattern);
+  assert.deepEqual(
+    outcomes(directory, `${own}/*`, "/*"),
+    ["sent", "sent"],
+    "the cure in the error",
+  );
 });
 
 test("a .smaltiignore that cannot be read is an error", (t) => {

@@ -117,51 +117,40 @@ test("a malformed pattern is refused", () => {
     assert.throws(() => excludedBy([{ action: "exclude", pattern }]), { code: "USAGE" }, pattern);
 });
 
-test(
-  ".smaltiignore selects the files that git selects, and fewer only with a warning",
-  needing("git"),
-  () => {
-    needTools("git");
-    const source = writeFiles(join(top, "git"), paths);
-    execFileSync("git", ["init", "-q", source]);
-    const cases = [
-      ...[
-        ...patterns,
-        "#c",
-        "\\#c",
-        "\\!d",
-        "z  ",
-        "\uFEFFz\r\naz\r\n",
-        "a.O",
-        "*\n!*/\n!z",
-        "a\n!a/z",
-      ].map((text) => [text, ""]),
-      ["b/\n*.o", "!b/"],
-      ...mixed(isQuick ? 20 : 200, 4).map(([a, b, c, d]) => [`${a}\n!${b}`, `${c}\n!${d}`]),
-    ];
-    const differing = cases.filter(([outer = "", inner = ""]) => {
-      writeFiles(source, { ".smaltiignore": outer, "a/.smaltiignore": inner });
-      const printed = execFileSync("git", [
-        "-C",
-        source,
-        "ls-files",
-        "-zo",
-        "--exclude-per-directory=.smaltiignore",
-      ]);
-      const warnings: string[] = [];
-      const { excludes } = new Selection(source, {
-        usesIgnores: true,
-        onWarning: (one) => warnings.push(one),
-      });
-      const selected = listFiles(source).filter((path) => !excludes(path, false));
-      const byGit = String(printed).split("\0").slice(0, -1).sort();
-      return warnings.length > 0
-        ? selected.some((path) => !byGit.includes(path))
-        : selected.join() !== byGit.join();
-    });
-    assert.deepEqual(differing, []);
-  },
-);
+test(".smaltiignore selects the files that git selects", needing("git"), () => {
+  needTools("git");
+  const source = writeFiles(join(top, "git"), paths);
+  execFileSync("git", ["init", "-q", source]);
+  const cases = [
+    ...[
+      ...patterns,
+      "#c",
+      "\\#c",
+      "\\!d",
+      "z  ",
+      "\uFEFFz\r\naz\r\n",
+      "a.O",
+      "*\n!*/\n!z",
+      "a\n!a/z",
+    ].map((text) => [text, ""]),
+    ["b/\n*.o", "!b/"],
+    ...mixed(isQuick ? 20 : 200, 4).map(([a, b, c, d]) => [`${a}\n!${b}`, `${c}\n!${d}`]),
+  ];
+  const differing = cases.filter(([outer = "", inner = ""]) => {
+    writeFiles(source, { ".smaltiignore": outer, "a/.smaltiignore": inner });
+    const printed = execFileSync("git", [
+      "-C",
+      source,
+      "ls-files",
+      "-zo",
+      "--exclude-per-directory=.smaltiignore",
+    ]);
+    const { excludes } = new Selection(source, { usesIgnores: true });
+    const selected = listFiles(source).filter((path) => !excludes(path, false));
+    return selected.join() !== String(printed).split("\0").slice(0, -1).sort().join();
+  });
+  assert.deepEqual(differing, []);
+});
 
 test("only a rule that spells out a default name includes it", () => {
   const excludes = (pattern: string, path: string): boolean =>

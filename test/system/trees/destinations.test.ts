@@ -11,6 +11,7 @@ import fs, {
 } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { describe, test } from "node:test";
+import { withDestination } from "../../../src/app/client/directory/index.ts";
 import { scratchName } from "../../../src/app/client/local/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { download, exportWebRoot } from "../../../src/index.ts";
@@ -70,6 +71,37 @@ describe("the destination of a download", () => {
     );
     assert.deepEqual(results.map(({ unchanged }) => unchanged).sort(), [0, 1, 1]);
     assert.deepEqual(readTexts(at("turns")), { large });
+  });
+
+  test("a run owns everything below its directory", async () => {
+    await publish("nested", { a: "1" });
+    for (const [owned = "", to = ""] of [
+      ["outer", "outer/inner"],
+      ["outer/inner", "outer"],
+    ])
+      await withDestination(at(owned), {}, () =>
+        assert.rejects(download({ ...open(), target: "nested" }, { to: at(to) }), {
+          code: "DESTINATION_BUSY",
+        }),
+      );
+    assert.deepEqual(readTexts(at("outer")), {});
+  });
+
+  test("no local file is lost to .. after a link, a slip, or a file that became a directory", async () => {
+    await publish("app", { "app.tgz/notes": "theirs" });
+    const home = { current: ">../disk/a", "out/notes": "mine", "out/app.tgz": "old" };
+    writeTexts(at("home"), home);
+    mkdirSync(at("disk/a"), { recursive: true });
+    await net().must("get", "app", `${at("home/current")}/../out`, "--delete");
+    assert.ok(existsSync(at("disk/out/app.tgz")));
+    await failureOf(net().run("get", "app", ""), 2, /is empty/);
+    await failureOf(net().run("get", "app/app.tgz", at("home/out")), 1, /was a file/);
+    await failureOf(
+      net().run("get", "app", at("home"), "--delete", "--exclude", "./out"),
+      2,
+      /does not match/,
+    );
+    assert.deepEqual(readTexts(at("home")), home);
   });
 
   test("an aborted download keeps the old file, and a pipe is not replaced", async () => {

@@ -41,6 +41,10 @@ describe("an export after accidents", () => {
     }
     utimesSync(ledger, 1, 1);
     assert.equal((await run("records")).files, 0, "a sound ledger is kept");
+    writeTexts(at("www-records/records/mine"), many);
+    await assert.rejects(run("records", { stateDirectory: at("fresh"), maxDelete: 0.1 }), {
+      code: "TOO_MANY_DELETIONS",
+    });
     rmSync(at("www-records"), { recursive: true });
     await run("records", { check: "none" });
     assert.deepEqual(filesOf("records"), { a: "1" });

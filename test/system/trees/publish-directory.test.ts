@@ -26,7 +26,7 @@ describe("publishDirectory", () => {
       });
     const files = {
       ...Object.fromEntries(Array.from({ length: 12 }, (_, i) => [`d/${i}`, `${i}`])),
-      ".smaltiignore": "./secret",
+      ".smaltiignore": "./other\nsecret",
     };
     writeTexts(at("site"), { ...files, secret: "secret" });
     const abort = new AbortController();

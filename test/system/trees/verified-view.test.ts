@@ -92,6 +92,16 @@ describe("every reader applies the same rules", () => {
       "--external",
       "https://lan.example/cache/",
     );
+    await exportWebRoot({
+      link: await linkTo("@-7d/young"),
+      directory: at("delayed"),
+      stateDirectory: at("state"),
+    });
+    assert.deepEqual(
+      readTexts(at("delayed/young")),
+      { "d/a": "old" },
+      "nor does an export of its link",
+    );
     const expected = {
       "young/d/a": "old",
       "young/b": 404,

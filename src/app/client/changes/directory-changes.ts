@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
-import { correctRules, countLocalFiles, resolveDirectory, Selection } from "../local/index.ts";
+import { countLocalFiles, resolveDirectory, Selection } from "../local/index.ts";
 import {
   asDirectory,
   compareIndex,
@@ -34,7 +34,8 @@ export async function compareDirectory(
   const { omissions } = options;
   const root = await resolveDirectory(name);
   const selection = new Selection(root, {
-    rules: correctRules(options.filter, { directory: name, onWarning: remote.onSlip }),
+    name,
+    rules: options.filter,
     onWarning: remote.onSlip,
     usesIgnores: options.isThirdParty !== true,
     followsLinks: options.copyLinks === true,
@@ -93,6 +94,7 @@ class Placement implements Sink {
   push(difference: OrderedDifference): void {
     const { into, deleteExcluded, omissions } = this.#options;
     const { path, after, isReplaced } = difference;
+    if (after !== undefined) this.#selection.refuseSlip(path);
     if (this.#obstacle !== undefined) into.push(this.#obstacle);
     this.#obstacle = undefined;
     if (after !== undefined || deleteExcluded === true || !this.#selection.excludes(path, false))

@@ -5,7 +5,7 @@ import { CodedError } from "../../../core/base/index.ts";
 import type { Entry } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
-import { correctRules, directoriesAbove, excludedBy, refuseExcludedFile } from "../local/index.ts";
+import { directoriesAbove, excludedBy, guardRules, refuseExcludedFile } from "../local/index.ts";
 import {
   asDirectory,
   compareDestination,
@@ -75,11 +75,13 @@ export function compareCopy(
 
 /** Drops the differences that the filter excludes. Its patterns are relative to `prefix`. */
 function selecting(prefix: string, { onSlip }: Remote, { filter, into }: CompareOptions): Sink {
-  const excludes = excludedBy(correctRules(filter, { directory: undefined, onWarning: onSlip }));
+  const excludes = excludedBy(filter);
+  const refuseSlip = guardRules(filter, { directory: undefined, onWarning: onSlip });
   return {
     push: (difference) => {
       const { path, isReplaced } = difference;
       const isExcluded = path.startsWith(prefix) && excludes(path.slice(prefix.length), false);
+      if (!isExcluded && path.startsWith(prefix)) refuseSlip(path.slice(prefix.length));
       // A path may be too long or too deep in its new place.
       if (!isExcluded) into.push({ ...difference, path: joinTreePath(path, "") });
       else if (isReplaced)

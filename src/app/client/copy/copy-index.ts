@@ -162,3 +162,12 @@ function attempt<T>(work: () => T): T | undefined {
     return undefined;
   }
 }
+
+/** Whether an earlier run has copied a directory of a tree into an existing directory. */
+export function isKnownCopy(caches: string | undefined, directory: string): boolean {
+  if (caches === undefined) return false;
+  const index = new CopyIndex(caches, directory);
+  const { root } = index;
+  index.close();
+  return root !== undefined;
+}

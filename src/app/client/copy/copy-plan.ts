@@ -1,10 +1,11 @@
 // Finds what a local copy lacks and what it has too much, without changing it.
 
 import { readlinkSync } from "node:fs";
+import { basename, join } from "node:path";
 import type { Digest } from "../../../core/base/index.ts";
 import { exportCollisions } from "../../../core/mirror/index.ts";
 import { lstatIfPresent } from "../directory/index.ts";
-import { LocalPaths, type PathTest, ScratchFile, Spool } from "../local/index.ts";
+import { isScratchName, LocalPaths, type PathTest, ScratchFile, Spool } from "../local/index.ts";
 import {
   differencesIn,
   type NodeClient,
@@ -173,6 +174,8 @@ async function buildPlan(
 interface WholeCopyOptions {
   /** With it, only changed directories are fetched, and files whose stamp is unchanged need no step. */
   readonly index: CopyIndex | undefined;
+  /** Called for each scratch directory of a download. */
+  readonly onScratch?: (directory: string) => void;
   /** Called for each local name that is not UTF-8. */
   readonly onUnreadable: (path: string) => void;
 }
@@ -180,10 +183,14 @@ interface WholeCopyOptions {
 /** Compares every local file with the tree. Throws LocalTreeError, {@link NoHonestServerError}. */
 export async function planWholeCopy(
   goal: CopyGoal,
-  { index, onUnreadable }: WholeCopyOptions,
+  { index, onUnreadable, onScratch }: WholeCopyOptions,
 ): Promise<CopyPlan> {
   const { client, root, directory } = goal;
-  const hidden = goal.deletesExcluded === true ? undefined : goal.excludes;
+  const excludes = goal.deletesExcluded === true ? undefined : goal.excludes;
+  const hidden: PathTest = (path, isDirectory) => {
+    if (isDirectory && isScratchName(basename(path))) onScratch?.(join(directory, path));
+    return excludes?.(path, isDirectory) === true;
+  };
   const planFrom = (base: Digest | undefined): Promise<CopyPlan> =>
     buildPlan(goal, async (plan) => {
       const listings = treeListings(client, root, { find: index?.cursor(), base });

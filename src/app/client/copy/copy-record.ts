@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, realpathSync, statSync, writeFileSync } from "
 import { uptime } from "node:os";
 import { dirname, join } from "node:path";
 import { type Digest, isDigest } from "../../../core/base/index.ts";
-import { lstatIfPresent } from "../directory/index.ts";
+import { type FileLock, lstatIfPresent, tryLockFile } from "../directory/index.ts";
 import { scratchName } from "../local/index.ts";
 
 /** The state in which the last download left a directory. */
@@ -38,6 +38,18 @@ export class CopyRecord {
     this.#filter = filter;
     this.#file = join(caches, `copy-${copyName(directory)}.json`);
     this.#directory = directory;
+  }
+
+  /** Keeps other runs with this record out until it is saved. Returns `undefined` if its directory is not writable. */
+  async lock(onBusy: () => never): Promise<FileLock | undefined> {
+    let lock: FileLock | undefined;
+    try {
+      mkdirSync(dirname(this.#file), { recursive: true, mode: 0o700 });
+      lock = await tryLockFile(join(dirname(this.#file), `lock-${copyName(this.#directory)}`));
+    } catch {
+      return undefined;
+    }
+    return lock ?? onBusy();
   }
 
   /** Returns `undefined` if the record is missing, damaged or outdated. */

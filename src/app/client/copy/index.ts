@@ -9,6 +9,7 @@
  */
 
 export { compareLocal } from "./compare-local.ts";
+export { isKnownCopy } from "./copy-index.ts";
 export type { WithheldFile } from "./copy-plan.ts";
 export { copyLeaves, type ExportResult, exportTree } from "./export-tree.ts";
 export { pairDirectories } from "./pair-directories.ts";

@@ -1,16 +1,22 @@
 import { mkdirSync } from "node:fs";
 import type { Digest } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
-import { ExportError, type OwnedDestination, withDestination } from "../directory/index.ts";
 import {
-  correctRules,
+  ExportError,
+  isAnyInUse,
+  type OwnedDestination,
+  withDestination,
+} from "../directory/index.ts";
+import {
   defaultMaxDelete,
   excludedBy,
   type FilterRule,
   filesNeededToDelete,
-  furtherPatterns,
+  guardRules,
   isWithin,
   refuseMassDeletion,
+  type SlipGuard,
+  warnOnce,
 } from "../local/index.ts";
 import {
   countLeaves,
@@ -80,6 +86,7 @@ interface Run extends CopyGoal {
   readonly client: MirrorClient;
   readonly destination: OwnedDestination;
   readonly index: CopyIndex | undefined;
+  readonly refuseSlip: SlipGuard;
   /** The state in which the last run left the copy, if that is known. */
   readonly last: CopyState | undefined;
 }
@@ -90,7 +97,8 @@ export async function updateCopy(
   directory: string,
   options: CopyOptions,
 ): Promise<CopyResult> {
-  const filter = filterFor(directory, options);
+  const { filter = [], onWarning } = options;
+  const refuseSlip = guardRules(filter, { directory, onWarning: onWarning && warnOnce(onWarning) });
   const deletesExcluded = options.deleteExcluded === true;
   const excludes = filter.length === 0 ? undefined : excludedBy(filter);
   const goal = {
@@ -107,34 +115,34 @@ export async function updateCopy(
   const selection = sha256Text(
     JSON.stringify([filter, deletesExcluded, notices.root && [notices.root, target]]),
   );
+  const onBusy = (): never => refuseBusy(directory);
+  const ownership = {
+    clears: options.delete === true ? "empty" : "nothing",
+    respectsOuter: true,
+    onBusy,
+  } as const;
   const record = caches === undefined ? undefined : new CopyRecord(caches, directory, selection);
-  const last = record?.read();
-  const clears = options.delete === true ? "empty" : "nothing";
-  const onBusy = (): never => {
-    throw new ExportError(
-      "DESTINATION_BUSY",
-      `another download is writing ${directory}; stop it, or wait until it ends`,
-    );
-  };
-  const { result, state } = await withDestination(directory, { clears, onBusy }, (destination) => {
-    record?.save(undefined);
-    const index = caches === undefined ? undefined : new CopyIndex(caches, directory);
-    const run = { ...goal, scratch: destination.scratch, destination, index, last };
-    return planAndApply(run, options).finally(() => index?.close());
-  });
-  record?.save(state);
-  return result;
+  const lock = await record?.lock(onBusy);
+  try {
+    const last = lock && record?.read();
+    const { result, state } = await withDestination(directory, ownership, (destination) => {
+      record?.save(undefined);
+      const index = caches === undefined ? undefined : new CopyIndex(caches, directory);
+      const run = { ...goal, scratch: destination.scratch, destination, index, last, refuseSlip };
+      return planAndApply(run, options).finally(() => index?.close());
+    });
+    record?.save(lock && state);
+    return result;
+  } finally {
+    await lock?.release();
+  }
 }
 
-/** Corrects slips in the rules, unless a local file could be deleted on a guess. */
-function filterFor(
-  directory: string,
-  { filter = [], deleteExcluded, onWarning }: CopyOptions,
-): readonly FilterRule[] {
-  const options = { directory, onWarning: (message: string) => onWarning?.(`warning: ${message}`) };
-  if (deleteExcluded !== true) return correctRules(filter, options);
-  for (const { pattern } of filter) furtherPatterns(pattern, { ...options, isExclude: false });
-  return filter;
+function refuseBusy(directory: string): never {
+  throw new ExportError(
+    "DESTINATION_BUSY",
+    `another download is writing ${directory}, or a directory above or below it; stop it, or wait until it ends`,
+  );
 }
 
 async function planAndApply(
@@ -184,13 +192,18 @@ function cachesOutside(directory: string, caches: string | undefined): string | 
   return caches === undefined || isWithin(caches, directory) ? undefined : caches;
 }
 
-function planAll(run: Run, { check, onWarning }: CopyOptions): Promise<CopyPlan> {
-  return planWholeCopy(run, {
+async function planAll(run: Run, { check, onWarning }: CopyOptions): Promise<CopyPlan> {
+  const scratches: string[] = [];
+  const plan = await planWholeCopy(run, {
     // The index is renewed even if it is not believed.
     index: check === "content" ? undefined : run.index,
     onUnreadable: (path) =>
       onWarning?.(`ignored, since its name is not UTF-8: ${JSON.stringify(path)}`),
+    onScratch: (scratch) => scratches.push(scratch),
   });
+  if (!(await isAnyInUse(scratches.filter((scratch) => scratch !== run.scratch)))) return plan;
+  plan.close();
+  return refuseBusy(run.directory);
 }
 
 /** Plans only the changes since the last run. Returns `undefined`, and says why, if they are not known. */
@@ -212,10 +225,11 @@ async function planChanges(run: Run, options: CopyOptions): Promise<CopyPlan | u
 
 /** Deletes the extraneous files that cannot wait, and returns how to delete the others. Throws TOO_MANY_DELETIONS. */
 async function removeObstacles(
-  { client, destination: { directory } }: Run,
+  { client, refuseSlip, deletesExcluded, destination: { directory } }: Run,
   { plan, trusted }: { readonly plan: CopyPlan; readonly trusted: CopyState | undefined },
   { maxDelete: share = defaultMaxDelete }: CopyOptions,
 ): Promise<() => void> {
+  for (const path of deletesExcluded ? [] : plan.extraneous) refuseSlip(path);
   const deleted = plan.extraneous.length;
   const total =
     trusted === undefined

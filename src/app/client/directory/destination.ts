@@ -12,7 +12,7 @@ import {
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, type Digest, isDigest, shellQuote } from "../../../core/base/index.ts";
-import { scratchName } from "../local/index.ts";
+import { directoriesAbove, realPath, scratchName } from "../local/index.ts";
 import { ExportError } from "./export-error.ts";
 import {
   type Clearance,
@@ -29,6 +29,8 @@ const pollMs = 50;
 export interface DestinationOptions {
   /** The only path that the run writes. Runs for other paths may work beside it. Default: the whole directory. */
   readonly only?: string | undefined;
+  /** Whether a run that owns a directory above the destination owns that too. Not for private, temporary ones. */
+  readonly respectsOuter?: boolean;
   /** Default: nothing. */
   readonly clears?: Clearance;
   /** Called repeatedly while another run owns the destination. It ends the wait by throwing. */
@@ -38,24 +40,47 @@ export interface DestinationOptions {
 /** Creates a directory if necessary, and runs `work` as its only owner. */
 export async function withDestination<T>(
   root: string,
-  { only, clears = "nothing", onBusy }: DestinationOptions,
+  { only, clears = "nothing", respectsOuter = false, onBusy }: DestinationOptions,
   work: (destination: OwnedDestination) => Promise<T>,
 ): Promise<T> {
   mkdirSync(root, { recursive: true });
   const scratch = join(root, scratchName(only));
-  let lock = await tryLockScratch(scratch);
-  while (lock === undefined) {
+  const above = respectsOuter
+    ? directoriesAbove(join(realPath(root), only ?? "")).filter(Boolean)
+    : [];
+  for (;;) {
+    const lock = await tryLockScratch(scratch);
+    const destination =
+      lock && new OwnedDestination(new LocalDirectory(root, { clears }), scratch, lock);
+    try {
+      destination?.discard({ keepsPartial: true });
+      // An outer run that starts later finds this lock when it walks its directory.
+      if (destination && !(await isAnyInUse(above.map((one) => `${one}/${scratchName()}`))))
+        return await work(destination);
+    } finally {
+      await destination?.close();
+    }
     onBusy?.();
     await sleep(pollMs);
-    lock = await tryLockScratch(scratch);
   }
-  const destination = new OwnedDestination(new LocalDirectory(root, { clears }), scratch, lock);
-  try {
-    destination.discard({ keepsPartial: true });
-    return await work(destination);
-  } finally {
-    await destination.close();
+}
+
+/** Whether a run of this user holds one of these scratch directories. Another user's could block all of `/tmp`. */
+export async function isAnyInUse(scratches: readonly string[]): Promise<boolean> {
+  for (const scratch of scratches) {
+    const file = join(scratch, lockName);
+    if (!existsSync(file) || !isOwnDirectory(lstatIfPresent(scratch))) continue;
+    // Another run may be testing it too.
+    const lock =
+      (await tryLockFile(file)) ?? (await sleep(pollMs / 2).then(() => tryLockFile(file)));
+    if (lock === undefined && existsSync(file)) return true;
+    await lock?.release();
   }
+  return false;
+}
+
+function isOwnDirectory(stat: Stats | undefined): boolean {
+  return stat?.isDirectory() === true && stat.uid === (process.geteuid?.() ?? stat.uid);
 }
 
 async function tryLockScratch(scratch: string): Promise<FileLock | undefined> {
@@ -66,7 +91,7 @@ async function tryLockScratch(scratch: string): Promise<FileLock | undefined> {
     const stat = lstatIfPresent(scratch);
     if (stat === undefined) return undefined;
     // Its owner could exchange a file after it was verified.
-    if (!stat.isDirectory() || stat.uid !== (process.geteuid?.() ?? stat.uid))
+    if (!isOwnDirectory(stat))
       throw new ExportError(
         "UNSAFE_TARGET",
         `${dirname(scratch)} has unfinished files of another user; wait for that download, or remove them: rm -r ${shellQuote(dirname(scratch))}/.smalti-part?*`,

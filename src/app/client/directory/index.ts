@@ -6,7 +6,12 @@
  * - One run owns a destination (`destination.ts`), and keeps its unfinished files under a name that no tree can have.
  */
 
-export { type DestinationOptions, OwnedDestination, withDestination } from "./destination.ts";
+export {
+  type DestinationOptions,
+  isAnyInUse,
+  OwnedDestination,
+  withDestination,
+} from "./destination.ts";
 export { ExportError } from "./export-error.ts";
 export {
   LocalDirectory,
@@ -15,4 +20,4 @@ export {
   removeIfEmpty,
   syncPath,
 } from "./local-directory.ts";
-export { tryLockFile } from "./lock-file.ts";
+export { type FileLock, tryLockFile } from "./lock-file.ts";

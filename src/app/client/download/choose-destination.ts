@@ -1,10 +1,12 @@
 // Only a path that the user typed is followed through links. So no download may put a link of a tree at such a path.
 
 import { readlinkSync, statSync } from "node:fs";
-import { basename, dirname, extname, resolve } from "node:path";
+import { basename, dirname, extname, join, resolve } from "node:path";
 import type { Entry, Leaf } from "../../../core/mirror/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
+import { type CopyOptions, isKnownCopy } from "../copy/index.ts";
 import { ExportError, lstatIfPresent } from "../directory/index.ts";
+import { realPath } from "../local/index.ts";
 import type { VerifiedView } from "../view/index.ts";
 
 /** Where a download goes. */
@@ -22,15 +24,41 @@ export function chooseDestination(
   entry: Entry,
   to: string | undefined,
 ): LocalPlace {
+  if (to === "") throw usage("the destination is empty; name a directory, or . for this one");
   const place =
     entry.kind === "directory"
-      ? { directory: resolve(to ?? defaultDirectory(view.name)), name: "" }
+      ? { directory: absolutePath(to ?? defaultDirectory(view.name)), name: "" }
       : leafDestination(view, entry, to ?? ".");
   if (statSync(place.directory, { throwIfNoEntry: false })?.isDirectory() === false)
     throw usage(
       `${place.directory} is not a directory; choose another destination for ${view.target}`,
     );
   return place;
+}
+
+/** After a link, `..` means what it means to the kernel. */
+function absolutePath(path: string): string {
+  const [, above, rest = ""] = /^((?:.*\/)?\.\.)(\/.*)?$/s.exec(path) ?? [];
+  return resolve(above === undefined ? path : realPath(above) + rest);
+}
+
+/** A publisher could replace a file by a directory, whose files would then overwrite those beside the earlier download. */
+export function refuseFormerFile(
+  { name, path, target }: VerifiedView,
+  directory: string,
+  { cacheDirectory }: CopyOptions,
+): void {
+  const file = join(directory, name);
+  if (
+    path === "" ||
+    lstatIfPresent(file)?.isDirectory() !== false ||
+    isKnownCopy(cacheDirectory, directory)
+  )
+    return;
+  throw new ExportError(
+    "UNSAFE_TARGET",
+    `${target} is a directory, but ${file} suggests that it was a file; to write its files into ${directory}, move that one away`,
+  );
 }
 
 function defaultDirectory(name: string): string {
@@ -47,7 +75,7 @@ function leafDestination({ name, target }: VerifiedView, leaf: Leaf, to: string)
   const looksLikeFile =
     basename(to) === name || (extname(name) !== "" && extname(to) === extname(name));
   const isName = stat === undefined ? looksLikeFile && !to.endsWith("/") : !stat.isDirectory();
-  const absolute = resolve(to);
+  const absolute = absolutePath(to);
   if (!isName) return { directory: absolute, name };
   if (stat?.isFile() === false || /^\/dev\/(std|fd\/)/.test(absolute))
     throw usage(

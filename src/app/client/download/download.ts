@@ -1,4 +1,4 @@
-import { join } from "node:path";
+import { basename } from "node:path";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import {
@@ -12,10 +12,10 @@ import { type LinkOptions, openLinkView } from "../links/index.ts";
 import { refuseExcludedFile } from "../local/index.ts";
 import type { MirrorClient } from "../verify/index.ts";
 import { openView, type VerifiedView, type ViewOptions } from "../view/index.ts";
-import { chooseDestination, type LocalPlace } from "./choose-destination.ts";
+import { chooseDestination, type LocalPlace, refuseFormerFile } from "./choose-destination.ts";
 
 /** What {@link download} reads, and how it treats local files. */
-export interface DownloadOptions extends CopyOptions, ViewOptions {
+export interface DownloadOptions extends CopyOptions, ViewOptions, LinkOptions {
   /** A directory, or the new name of a single file. Default: the target's last name, in the working directory. */
   readonly to?: string | undefined;
 }
@@ -26,10 +26,7 @@ export interface DownloadResult extends CopyResult, LocalPlace {
 }
 
 /** A download link, or a client with `TREE/PATH` or `@-7d/TREE/PATH`. */
-export type DownloadSource =
-  | string
-  | ({ readonly link: string } & LinkOptions)
-  | { readonly client: MirrorClient; readonly target: string };
+export type DownloadSource = string | { readonly client: MirrorClient; readonly target: string };
 
 /**
  * Downloads a file or a directory as `smalti get` does, with takedowns, waiting periods and the limit on deletions.
@@ -40,28 +37,36 @@ export async function download(
   source: DownloadSource,
   options: DownloadOptions = {},
 ): Promise<DownloadResult> {
-  if (typeof source === "string") return download({ link: source }, options);
   options.signal?.throwIfAborted();
-  const view =
-    "link" in source
-      ? (await openLinkView(source.link, source, options)).view
-      : await openView(source.client, source.target, options);
+  const view = await openSource(source, options);
   return downloadView(view, options).catch((error: unknown) => {
     options.signal?.throwIfAborted();
     throw error;
   });
 }
 
+async function openSource(source: DownloadSource, options: DownloadOptions): Promise<VerifiedView> {
+  if (typeof source === "string") return (await openLinkView(source, options, options)).view;
+  if ((options.stateDirectory ?? options.maxAgeS ?? options.logWitnesses) !== undefined)
+    throw new ConfigError(
+      "USAGE",
+      "stateDirectory, maxAgeS and logWitnesses apply only to a link; configure the MirrorClient instead",
+    );
+  return openView(source.client, source.target, options);
+}
+
 /** Like {@link download}, for a target that is open. */
 export async function downloadView(
   view: VerifiedView,
-  options: Omit<DownloadOptions, keyof ViewOptions>,
+  options: Omit<DownloadOptions, keyof (ViewOptions & LinkOptions)>,
 ): Promise<DownloadResult> {
   const { client, target } = view;
   if (view.tree === "")
     throw new ConfigError("USAGE", "name a tree to download; smalti ls lists the trees");
   const entry = await view.open();
   const place = chooseDestination(view, entry, options.to);
+  if (entry.kind === "directory" && basename(place.directory) !== view.name)
+    refuseFormerFile(view, place.directory, options);
   const result =
     entry.kind === "directory"
       ? await updateCopy(
@@ -83,11 +88,12 @@ async function downloadLeaf(
   const result = await copyLeaves(view.client, new Map([[name, leaf]]), {
     directory,
     only: name,
+    respectsOuter: true,
+    clears: options.delete === true ? "empty" : "nothing",
     onBytes: progressOf(leaf.kind === "file" ? leaf.size : 0, options),
     onBusy: () => {
       options.signal?.throwIfAborted();
-      if (waits++ === 0)
-        options.onWarning?.(`waiting for another download of ${join(directory, name)}`);
+      if (waits++ === 0) options.onWarning?.(`waiting for another download into ${directory}`);
     },
   });
   return { ...result, extraneous: 0, withheld: 0, isPartial: false };

@@ -5,7 +5,7 @@ import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { LoadedNetwork } from "../../shared/genesis/index.ts";
 import { type LogWitnessOptions, MarkFile, MirrorClient } from "../verify/index.ts";
 import type { VerifiedView, ViewOptions } from "../view/index.ts";
-import { findMirror, serversFor } from "./find-mirror.ts";
+import { findMirror, type LinkedMirror, serversFor } from "./find-mirror.ts";
 import { resolveTarget } from "./link-target.ts";
 import { parseLink } from "./parse-link.ts";
 
@@ -23,8 +23,6 @@ export interface LinkOptions {
 export interface OpenedLink {
   /** The network as of its genesis. */
   readonly network: LoadedNetwork;
-  /** The text of its genesis file. */
-  readonly genesis: string;
   /** Queries the link's mirror, and then the writers. */
   readonly client: MirrorClient;
   /** The state that the link pins, or else the newest. */
@@ -41,9 +39,9 @@ export interface OpenedLink {
  * Throws USAGE, IDENTITY_UNKNOWN, IDENTITY_MISMATCH, NETWORK_SPLIT, and the errors of {@link MirrorClient}.
  */
 export async function openLink(url: string, options: LinkOptions = {}): Promise<OpenedLink> {
-  const { network, genesis, view } = await openLinkView(url, options);
+  const { mount, view } = await openLinkView(url, options);
   const { client, head, tree, path } = view;
-  return { network, genesis, client, head, tree, path };
+  return { network: mount.network, client, head, tree, path };
 }
 
 /** Like {@link openLink}, for a reader that applies all rules. */
@@ -51,7 +49,7 @@ export async function openLinkView(
   url: string,
   { stateDirectory, ...freshness }: LinkOptions,
   options: ViewOptions = {},
-): Promise<Pick<OpenedLink, "network" | "genesis"> & { readonly view: VerifiedView }> {
+): Promise<{ readonly mount: LinkedMirror; readonly view: VerifiedView }> {
   const link = parseLink(url);
   if (link.identity === undefined)
     throw new CodedError(
@@ -67,8 +65,7 @@ export async function openLinkView(
     ...(stateDirectory === undefined ? {} : { marks: new MarkFile(stateDirectory, network.group) }),
   });
   return {
-    network,
-    genesis: mount.text,
+    mount,
     view: await resolveTarget(client, { link, mount }, options),
   };
 }

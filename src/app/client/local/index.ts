@@ -28,7 +28,7 @@ export { type Extent, ScratchFile } from "./scratch-file.ts";
 export { isScratchName, scratchName } from "./scratch-name.ts";
 export { excludedBy, type FilterRule, refuseExcludedFile } from "./select/filter-rules.ts";
 export { IgnoreFiles, ignoreFileName } from "./select/ignore-files.ts";
-export { correctRules, furtherPatterns, warnOnce } from "./select/pattern-slips.ts";
+export { guardRules, type SlipGuard, warnIfFutile, warnOnce } from "./select/pattern-slips.ts";
 export type { PathTest } from "./select/rsync-pattern.ts";
 export { isDefaultName, Selection } from "./select/selection.ts";
 export { batchesOf, SortedSpool, Spool } from "./spool.ts";

@@ -1,3 +1,5 @@
+import { CodedError } from "../../../core/base/index.ts";
+
 /** The update would delete so much of a tree that an empty or unmounted source is the likelier cause. */
 class TooManyDeletionsError extends Error {
   override readonly name = "TooManyDeletionsError";
@@ -26,6 +28,8 @@ export function refuseMassDeletion(
     share,
   }: { readonly total: number; readonly where: string; readonly share: number },
 ): void {
+  if (!(share >= 0 && share <= 1))
+    throw new CodedError("USAGE", `maxDelete is a share from 0 to 1, not ${share}`);
   if (deleted <= deletionsAlwaysAllowed || deleted <= share * total) return;
   throw new TooManyDeletionsError(
     `${deleted} of ${total} files of ${where} would be deleted, more than ${Math.round(share * 100)} %; nothing was changed. If this is intended: --max-delete ${Math.ceil((100 * deleted) / total)}%`,

@@ -3,10 +3,9 @@ import { basename, dirname, join, resolve } from "node:path";
 
 /** Resolves the links in the part of a path that exists. */
 export function realPath(path: string): string {
-  const absolute = resolve(path);
-  return existsSync(absolute)
-    ? realpathSync.native(absolute)
-    : join(realPath(dirname(absolute)), basename(absolute));
+  // `resolve` would drop a link that `..` follows.
+  if (existsSync(path) || dirname(path) === path) return realpathSync.native(path);
+  return join(realPath(dirname(path)), basename(path));
 }
 
 /** Whether a path is a directory or is below it, as written or with its links resolved. */

@@ -60,7 +60,7 @@ export class NoticeBoard {
         if (!(error instanceof NoHonestServerError)) throw error;
         throw new StaleError(
           "ROLLED_BACK",
-          `the servers show height ${head?.height}, but this client has seen later takedown notices; add a current server with --from`,
+          `the servers show height ${head?.height}, but this client has seen later takedown notices; add a current server with --from, or read an old copy with another --state`,
         );
       });
     return new NoticeBoard(client, root);

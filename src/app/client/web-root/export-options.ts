@@ -51,3 +51,8 @@ export interface WebRootExportOptions {
   readonly onUpdate?: ((update: WebRootUpdate) => void) | undefined;
   readonly onWarning?: ((message: string) => void) | undefined;
 }
+
+/** Like {@link WebRootExportOptions}, with a download link as the source. Its tree and waiting period apply. */
+export interface WebRootLinkOptions extends Omit<WebRootExportOptions, "client" | "genesis"> {
+  readonly link: string;
+}

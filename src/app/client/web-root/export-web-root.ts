@@ -6,11 +6,14 @@ import { type Lock, tryLock } from "../../../io/files/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import { metadataNames } from "../../shared/static-layout/index.ts";
 import { LocalDirectory, tryLockFile } from "../directory/index.ts";
+import { type LinkedMirror, openLinkView } from "../links/index.ts";
 import { isWithin, realPath } from "../local/index.ts";
-import type { WebRootExportOptions, WebRootUpdate } from "./export-options.ts";
+import { parseDelayedTarget, type VerifiedView } from "../view/index.ts";
+import type { WebRootExportOptions, WebRootLinkOptions, WebRootUpdate } from "./export-options.ts";
 import { Exporter, type OpenedExport } from "./exporter.ts";
 import { Ownership, ownDirectoryName } from "./ownership.ts";
 import { hasSpace, Records } from "./records.ts";
+import { discardStaging } from "./staging-area.ts";
 
 type MetadataName = (typeof metadataNames)[number];
 type LockedExport = Omit<OpenedExport, "records">;
@@ -22,8 +25,11 @@ const usage = (message: string): ConfigError => new ConfigError("USAGE", message
  * cannot be fetched, it finishes the other trees before it throws. Throws USAGE, EXPORT_RUNNING, UNSAFE_TARGET,
  * ROLLED_BACK, TOO_MANY_DELETIONS, HOOK_FAILED, and the errors of `MirrorClient`.
  */
-export async function exportWebRoot(options: WebRootExportOptions): Promise<WebRootUpdate> {
-  options.signal?.throwIfAborted();
+export async function exportWebRoot(
+  given: WebRootExportOptions | WebRootLinkOptions,
+): Promise<WebRootUpdate> {
+  given.signal?.throwIfAborted();
+  const options = "link" in given ? await withLinkedSource(given) : given;
   const directory = checkWebRoot(options.directory, { state: options.stateDirectory });
   const metadataName = chooseMetadataName(directory, options.metadataName);
   if (options.periodMs !== undefined) refuseProofs(join(directory, metadataName), options);
@@ -40,11 +46,38 @@ export async function exportWebRoot(options: WebRootExportOptions): Promise<WebR
   }
 }
 
+async function withLinkedSource(options: WebRootLinkOptions): Promise<WebRootExportOptions> {
+  const { link, directory, stateDirectory } = options;
+  checkWebRoot(directory, { state: stateDirectory });
+  const { view, mount } = await openLinkView(link, { stateDirectory });
+  return { ...options, ...linkedSource(view, mount, options) };
+}
+
+/** Returns what a link exports, besides `trees`. The longer waiting period applies. Throws USAGE. */
+export function linkedSource(
+  { client, target }: VerifiedView,
+  { names: [first = ""], text: genesis }: LinkedMirror,
+  { trees, periodMs: given }: Pick<WebRootExportOptions, "trees" | "periodMs">,
+): Pick<WebRootExportOptions, "client" | "genesis" | "periodMs" | "trees"> {
+  const periodMs = parseDelayedTarget(first)?.periodMs;
+  if (target.includes("/") || (first.startsWith("@") && periodMs === undefined))
+    throw usage(
+      "export writes whole trees at the newest height; use the link of a tree, or: smalti get LINK",
+    );
+  return {
+    client,
+    genesis,
+    periodMs: periodMs === undefined ? given : Math.max(periodMs, given ?? 0),
+    trees: target === "" ? trees : [target, ...(trees ?? [])],
+  };
+}
+
 /** Returns the real path of a web root. `privateDirectories` are named by their flags. Throws USAGE. */
 export function checkWebRoot(
   path: string,
   privateDirectories: Readonly<Record<string, string>>,
 ): string {
+  if (path === "") throw usage("the web root is empty; name a directory");
   const directory = realPath(path);
   if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() === false)
     throw usage(`${directory} is not a directory; name the web root`);
@@ -109,6 +142,7 @@ async function exportWhereSpaceIs(locked: LockedExport): Promise<WebRootUpdate> 
   const temporary = join(directory, ownDirectoryName, "records");
   const removeTemporary = (): void => rmSync(temporary, { recursive: true, force: true });
   removeTemporary();
+  if (!hasSpace(stateDirectory)) discardStaging(stateDirectory);
   try {
     if (hasSpace(stateDirectory)) return await exportWithRecords(locked);
   } catch (error) {

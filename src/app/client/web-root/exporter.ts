@@ -8,7 +8,7 @@ import type { WebRootExportOptions, WebRootUpdate } from "./export-options.ts";
 import type { Ownership } from "./ownership.ts";
 import { MetadataWriter } from "./proofs/metadata-writer.ts";
 import type { Records } from "./records.ts";
-import { momentOf } from "./remove-files.ts";
+import { type Moment, momentOf } from "./remove-files.ts";
 import { runHook } from "./run-hook.ts";
 import { WebRoot } from "./web-root.ts";
 
@@ -98,7 +98,16 @@ export class Exporter {
     const { client } = this.#options;
     client.trim(cachedNodesMax);
     const newest = await client.newestHead();
-    return this.#delayed ? this.#updateDelayed(newest, this.#delayed) : this.#updateNewest(newest);
+    this.#root.admit(newest);
+    const update = await (this.#delayed
+      ? this.#updateDelayed(newest, this.#delayed)
+      : this.#updateNewest(newest));
+    if (this.#stalled.size === 0) await this.#options.ownership.save({ wasComplete: true });
+    return update;
+  }
+
+  async #now(head: VerifiedHead): Promise<Moment> {
+    return momentOf(head, await internalsOf(this.#options.client).nowMs());
   }
 
   async #updateNewest(newest: VerifiedHead): Promise<WebRootUpdate> {
@@ -110,9 +119,10 @@ export class Exporter {
     const isNew = before?.logSize !== newest.logSize || newest.leaseS > before.leaseS;
     const head = isNew ? newest : before;
     const trees = await root.selectTrees(head);
-    await root.claim(head, trees);
     await root.applyTakedowns(head, trees, totals);
+    await root.claim(head, trees);
     await root.plan(head, trees, totals);
+    totals.deleted += root.removeExpired(trees, await this.#now(head));
     const added = await this.#forEachTree(trees, (tree) => root.add(tree, totals));
     const rebuild = before === undefined && check === "content";
     const proofs =
@@ -121,7 +131,7 @@ export class Exporter {
         : undefined;
     const current = await this.#forEachTree(added, (tree) => root.replace(head, tree, totals));
     if (this.#isStuck(current)) return this.#finish(head, current);
-    const now = momentOf(head, await internalsOf(client).nowMs());
+    const now = await this.#now(head);
     await proofs?.commit(now.earliestMs);
     this.#proven = head;
     totals.deleted += await root.expire(current, now);
@@ -133,7 +143,6 @@ export class Exporter {
     const root = this.#root;
     const totals = this.#totals;
     // A takedown must not wait for the past states, which the servers may lack.
-    if (root.trees.length > 0) await root.claim(newest, []);
     await root.applyTakedowns(newest, root.trees, totals);
     const heads = await delayed.select(newest);
     await root.claim(newest, [...heads.keys()]);
@@ -142,13 +151,11 @@ export class Exporter {
       const head = defined(heads.get(tree), "a selected tree has a state");
       height = Math.max(height, head.height);
       await root.plan(head, [tree], totals);
+      totals.deleted += root.removeExpired([tree], await this.#now(newest));
       await root.add(tree, totals);
       await root.replace(head, tree, totals);
     });
-    totals.deleted += await root.expire(
-      current,
-      momentOf(newest, await internalsOf(this.#options.client).nowMs()),
-    );
+    totals.deleted += await root.expire(current, await this.#now(newest));
     // Without proofs, only changed files are a reason to run the hook.
     return this.#finish({ height, logSize: 0, leaseS: 0 }, current);
   }
@@ -183,11 +190,11 @@ export class Exporter {
     state: Pick<VerifiedHead, "height" | "logSize" | "leaseS">,
     trees: readonly string[],
   ): WebRootUpdate {
-    const { directory, ownership, records, onUpdate } = this.#options;
+    const { directory, records, onUpdate } = this.#options;
     const update = { height: state.height, directory, trees, ...this.#totals };
     if (this.#isStuck(trees)) {
-      // A takedown must reach downstream copies, but a first export that is incomplete must not.
-      if (ownership.claim?.completed.length && records.announced === undefined)
+      // A takedown must reach downstream copies all the same.
+      if (records.announced === undefined)
         this.#written ??= { height: state.height, logSize: 0, leaseS: 0 };
       return update;
     }
@@ -201,8 +208,9 @@ export class Exporter {
 
   /** Runs the hook, unless it has succeeded for the directory as it is now. */
   async #announce(): Promise<void> {
-    const { hook, directory, records, signal } = this.#options;
-    if (hook === undefined || this.#written === undefined) return;
+    const { hook, directory, ownership, records, signal } = this.#options;
+    // A hook that copies an incomplete first export would delete files downstream.
+    if (hook === undefined || this.#written === undefined || !ownership.claim?.wasComplete) return;
     const { height, logSize, leaseS } = this.#written;
     const state = `${logSize} ${leaseS}`;
     if (records.announced === state) return;

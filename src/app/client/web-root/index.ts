@@ -8,5 +8,5 @@
  * ledger from the disk. `proofs/` writes the metadata of a static mirror.
  */
 
-export type { WebRootExportOptions, WebRootUpdate } from "./export-options.ts";
-export { checkWebRoot, exportWebRoot } from "./export-web-root.ts";
+export type { WebRootExportOptions, WebRootLinkOptions, WebRootUpdate } from "./export-options.ts";
+export { checkWebRoot, exportWebRoot, linkedSource } from "./export-web-root.ts";

@@ -159,6 +159,11 @@ export class TreeLedger {
       yield paths.flatMap((path) => this.get(path) ?? []);
   }
 
+  countDeleted(): number {
+    const start = this.#key("deleted", "");
+    return this.#database.getKeysCount({ start, end: endOf(start) });
+  }
+
   /** Like {@link all}, for the paths that store some content. */
   *storing(digest: Digest): Generator<readonly PathRecord[]> {
     const prefix = this.#key("content", `${digest}-`);

@@ -22,8 +22,10 @@ const claimSchema = v.object({
   network: v.string(),
   /** The trees whose directories belong to the export. */
   trees: treesSchema,
-  /** Those of them that an update has completed. */
-  completed: treesSchema,
+  /** How many files of a tree are in their grace period. */
+  retained: v.array(v.tuple([v.string(), v.number()])),
+  /** Whether any update has completed all trees. */
+  wasComplete: v.boolean(),
   /** The only ledger that describes the files. */
   ledger: v.string(),
   /** The newest state from which anything may have been written. */
@@ -87,7 +89,13 @@ export class Ownership {
 
   /** Changes the record durably. Call it before the change to the directory that it describes. */
   async save(fields: Partial<Claim>): Promise<void> {
-    const claim = v.parse(claimSchema, { version: 1, completed: [], ...this.#claim, ...fields });
+    const claim = v.parse(claimSchema, {
+      version: 1,
+      retained: [],
+      wasComplete: this.provenTrees !== undefined,
+      ...this.#claim,
+      ...fields,
+    });
     const text = JSON.stringify(claim);
     if (text === JSON.stringify(this.#claim)) return;
     await replacePublicFile(this.#file, `${text}\n`);

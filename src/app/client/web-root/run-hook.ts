@@ -3,8 +3,9 @@ import { once } from "node:events";
 import type { Writable } from "node:stream";
 import { CodedError } from "../../../core/base/index.ts";
 
-/** Runs `$1`. If descriptor 3 ends without a line, however the parent has died, it ends the whole process group. */
-const supervisor = `( (trap '' TERM; read -r _ <&3 || { kill -TERM 0; sleep 5; kill -KILL 0; }) >/dev/null 2>&1 & )
+/** Runs `$1`. If descriptor 3 ends without a line, however the parent has died, it ends the session, or without pkill the process group. */
+const supervisor = `end() { pkill -$1 -s 0; kill -$1 0; }
+( (trap '' TERM; read -r _ <&3 || { end TERM; sleep 5; end KILL; }) >/dev/null 2>&1 & )
 exec /bin/sh -c "$1" 3<&-`;
 
 /** Runs the operator's shell command with further variables. Its output goes to standard error. Throws HOOK_FAILED. */

@@ -14,6 +14,8 @@ interface ScanOptions {
   readonly checksum: boolean;
   /** The largest share of the files, from 0 to 1, that may be unknown to the tree. */
   readonly maxDelete: number;
+  /** How many of the unknown files an earlier export has left. */
+  readonly expected: number;
   /** Files that stay although the tree lacks them. */
   readonly ownPaths: readonly string[];
   /** Called if files were found that the tree lacks. */
@@ -43,7 +45,7 @@ export async function scanFiles(tree: ExportedTree, options: ScanOptions): Promi
 
 async function listUnrecorded(
   { ledger, directory }: ExportedTree,
-  { ownPaths, maxDelete, onExtraneous }: ScanOptions,
+  { ownPaths, maxDelete, expected, onExtraneous }: ScanOptions,
   into: Spool<string>,
 ): Promise<void> {
   const isOwn = (path: string): boolean =>
@@ -59,7 +61,7 @@ async function listUnrecorded(
       if (record?.stored === undefined) into.push(prefix + name);
     }
   }
-  refuseMassDeletion(extraneous, { total, where: directory.root, share: maxDelete });
+  refuseMassDeletion(extraneous - expected, { total, where: directory.root, share: maxDelete });
   if (extraneous > 0) onExtraneous(directory.root, extraneous);
 }
 

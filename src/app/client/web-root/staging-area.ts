@@ -2,9 +2,11 @@ import {
   chmodSync,
   constants,
   copyFileSync,
+  existsSync,
   linkSync,
   lstatSync,
   mkdirSync,
+  readdirSync,
   renameSync,
   rmSync,
   statSync,
@@ -99,4 +101,10 @@ function isSameMount(a: string, b: string): boolean {
     if ((error as NodeJS.ErrnoException).code === "EXDEV") return false;
   }
   return statSync(a).dev === statSync(b).dev;
+}
+
+/** Removes the staging areas in a directory, when its disk is full. */
+export function discardStaging(parent: string): void {
+  for (const name of existsSync(parent) ? readdirSync(parent) : [])
+    if (name.startsWith("staging-")) rmSync(join(parent, name), { recursive: true });
 }

@@ -91,12 +91,9 @@ export class WebRoot {
     return this.#options.ownership.claim?.network ?? this.#ledger.get("network");
   }
 
-  /**
-   * Records that these trees are about to be written from a state. Throws ROLLED_BACK, and UNSAFE_TARGET if the directory
-   * belongs to another network.
-   */
-  async claim(newest: VerifiedHead, names: readonly string[]): Promise<void> {
-    const { directory, stateDirectory, ownership, records } = this.#options;
+  /** Throws ROLLED_BACK for a state that the directory has passed, and UNSAFE_TARGET for one of another network. */
+  admit(newest: VerifiedHead): void {
+    const { directory, stateDirectory, ownership } = this.#options;
     const { group: network } = trustOfHead(newest).network;
     if ((this.#network ?? network) !== network)
       throw new ExportError(
@@ -104,6 +101,12 @@ export class WebRoot {
         `${directory} is an export of another network, ${this.#network}; choose another directory, or remove ${ownership.claim ? this.#ownDirectory : stateDirectory} to replace its trees`,
       );
     ownership.refuseRollback(newest);
+  }
+
+  /** Records that these trees are about to be written from an admitted state. */
+  async claim(newest: VerifiedHead, names: readonly string[]): Promise<void> {
+    const { ownership, records } = this.#options;
+    const { group: network } = trustOfHead(newest).network;
     const trees = [...new Set([...this.trees, ...names])];
     await ownership.save({
       network,
@@ -145,14 +148,15 @@ export class WebRoot {
     return false;
   }
 
-  /** Follows the notices of the newest state. Call it before {@link add}, so that they wait for no download. */
+  /** Follows the notices of the newest state. Call it first, so that they need no download and no free space. */
   async applyTakedowns(
     newest: VerifiedHead,
     names: readonly string[],
     totals: UpdateTotals,
   ): Promise<void> {
     await this.#loadNotices(newest);
-    for (const tree of names.map((name) => this.#open(name)))
+    const owned = new Set(this.trees);
+    for (const tree of names.filter((name) => owned.has(name)).map((name) => this.#open(name)))
       if (tree.ledger.state.notices !== this.#noticesRoot)
         totals.deleted += this.#applyNotices(tree);
   }
@@ -162,6 +166,14 @@ export class WebRoot {
     const trees = names.map((name) => this.#open(name));
     const skipped = await this.#skippedHeads(trees, head);
     for (const tree of trees) totals.deleted += await this.#plan(tree, head, skipped);
+  }
+
+  /** Removes the files whose grace period has ended, which makes space for new ones. Returns their number. */
+  removeExpired(names: readonly string[], now: Moment): number {
+    return names.reduce(
+      (sum, name) => sum + removeExpired(this.#open(name), this.#options.keepDeletedMs, now),
+      0,
+    );
   }
 
   /** The first half of an update: writes the new files. Adds to `totals`. */
@@ -195,15 +207,16 @@ export class WebRoot {
   async expire(names: readonly string[], now: Moment): Promise<number> {
     const { keepDeletedMs, ownership } = this.#options;
     const gone = new Set<string>();
+    const retained = new Map(ownership.claim?.retained);
     let removed = 0;
     for (const tree of names.map((name) => this.#open(name))) {
       startGracePeriods(tree, now);
       removed += removeExpired(tree, keepDeletedMs, now);
+      retained.set(tree.name, tree.ledger.countDeleted());
       if (this.#removeIfDeleted(tree)) gone.add(tree.name);
     }
-    const completed = new Set([...(ownership.claim?.completed ?? []), ...names]);
     const trees = this.trees.filter((name) => !gone.has(name));
-    await ownership.save({ trees, completed: trees.filter((name) => completed.has(name)) });
+    await ownership.save({ trees, retained: [...retained].filter(([, count]) => count > 0) });
     return removed;
   }
 
@@ -301,16 +314,17 @@ export class WebRoot {
   }
 
   async #scan(tree: ExportedTree, checksum: boolean): Promise<void> {
-    const { ownership, keepDeletedMs, maxDelete, tracer, onExtraneous } = this.#options;
+    const { ownership, maxDelete, tracer, onExtraneous } = this.#options;
     const { isScanned } = tree.ledger.state;
     // Without the ledger, files in their grace period look like the operator's. They get a new one.
-    const hasLostLedger = !isScanned && ownership.claim?.completed.includes(tree.name);
+    const expected = isScanned ? 0 : (new Map(ownership.claim?.retained).get(tree.name) ?? 0);
     await scanFiles(tree, {
       scratch: this.#ownDirectory,
       checksum,
       onExtraneous,
       ownPaths: tracePaths(tracer),
-      maxDelete: hasLostLedger && keepDeletedMs > 0 ? 1 : maxDelete,
+      maxDelete,
+      expected,
     });
     if (!isScanned) tree.ledger.update({ isScanned: true });
   }

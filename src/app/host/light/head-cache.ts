@@ -1,3 +1,4 @@
+import { codeOf } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
   checkAge,
@@ -84,7 +85,8 @@ export class HeadCache {
       this.#lastError = undefined;
     } catch (error) {
       this.#lastError = error as Error;
-      if (error instanceof NoHonestServerError) this.#head ??= this.#saved.fallback;
+      if (error instanceof NoHonestServerError || codeOf(error) === "ROLLED_BACK")
+        this.#head ??= this.#saved.fallback;
     }
     this.#refreshedAtMs = performance.now();
     this.#refreshing = undefined;

@@ -170,12 +170,11 @@ export class LightHost implements TreeHost {
 
   /** Notes what a path holds. A file is returned as a copy, since equal directories share their entries. */
   #locate(entry: Entry | undefined, { height }: PinnedTrees, path: string): Entry | undefined {
-    const isNewest = height === this.servedHeight;
-    if (entry?.kind !== "file") {
-      if (isNewest) this.#firstSeen.delete(path);
-      return entry;
-    }
-    if (isNewest && this.#firstSeen.get(path)?.digest !== entry.digest)
+    // A past height counts too: under a waiting period, it is served at the same URL.
+    if (entry?.kind !== "file" || this.#firstSeen.get(path)?.digest !== entry.digest)
+      this.#firstSeen.delete(path);
+    if (entry?.kind !== "file") return entry;
+    if (height === this.servedHeight && !this.#firstSeen.has(path))
       this.#firstSeen.set(path, { digest: entry.digest, sinceMs: this.#heads.dateMs });
     const file = { ...entry };
     this.#located.set(file, { file, height, path });

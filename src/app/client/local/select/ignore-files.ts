@@ -5,7 +5,7 @@ import { BoundedMap, codeOf, type Digest } from "../../../../core/base/index.ts"
 import { sha256 } from "../../../../core/crypto/index.ts";
 import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
 import { textLines } from "../text-lines.ts";
-import { furtherPatterns, type SlipOptions } from "./pattern-slips.ts";
+import { otherReadings, type SlipOptions, slipError, warnIfFutile } from "./pattern-slips.ts";
 
 /** The file that lists what `publish` leaves out. */
 export const ignoreFileName = ".smaltiignore";
@@ -27,6 +27,9 @@ const prefixOf = (path: string): string => path.slice(0, path.lastIndexOf("/") +
 
 /** The `.smaltiignore` files of a directory and its subdirectories, which follow gitignore(5). */
 export class IgnoreFiles {
+  /** With `onWarning`: whether any rule so far may be a slip. */
+  hasOtherReadings = false;
+  readonly #isLenient: boolean;
   readonly #root: string;
   readonly #onWarning: SlipOptions["onWarning"];
   readonly #trusted: ReadonlyMap<string, Digest> | undefined;
@@ -41,11 +44,15 @@ export class IgnoreFiles {
     {
       trusted,
       onWarning,
+      isLenient = false,
     }: {
       readonly trusted?: ReadonlyMap<string, Digest>;
       readonly onWarning?: SlipOptions["onWarning"];
+      /** Whether to apply the other readings of the rules instead, and throw for what they match. */
+      readonly isLenient?: boolean;
     } = {},
   ) {
+    this.#isLenient = isLenient;
     this.#onWarning = onWarning;
     this.#trusted = trusted;
     this.#root = root;
@@ -54,9 +61,15 @@ export class IgnoreFiles {
   /** Whether a path is ignored, given that no directory above it is. Throws LocalTreeError. */
   ignores(path: string, isDirectory: boolean): boolean {
     for (const { prefix, rules } of this.#matchersIn(prefixOf(path))) {
-      const { ignored, unignored } = rules.test(
+      const { ignored, unignored, rule } = rules.test(
         path.slice(prefix.length) + (isDirectory ? "/" : ""),
       );
+      if (ignored && rule?.mark !== undefined)
+        throw slipError(path, {
+          rule: rule.mark,
+          reading: rule.pattern,
+          exemption: `add "!${rule.pattern}" as the first line`,
+        });
       if (ignored || unignored) return ignored;
     }
     return false;
@@ -96,30 +109,49 @@ export class IgnoreFiles {
       return undefined;
     const lines = textLines(bytes, file);
     refuseCostly(lines, file);
-    const options = {
-      directory: dirname(file),
-      onWarning: (message: string) => this.#onWarning?.(`${file}: ${message}`),
-    };
-    return noRules().add(lines.flatMap((line) => [line, ...correctLine(line, options)]));
+    if (this.#isLenient)
+      return noRules().add(lines.flatMap((line) => lenientRules(line, lines, file)));
+    for (const line of lines) this.#inspect(line, file);
+    return noRules().add(lines);
+  }
+
+  #inspect(line: string, file: string): void {
+    const pattern = patternIn(line);
+    if (this.#onWarning === undefined || pattern === undefined) return;
+    const onWarning = (message: string): void => this.#onWarning?.(`${file}: ${message}`);
+    warnIfFutile(pattern, { onWarning });
+    if (/(?<!\\)\[[^\][]*$/.test(pattern))
+      onWarning(`the pattern "${pattern}" has a [ without a ], and cannot match; write \\[`);
+    this.hasOtherReadings ||= otherReadings(pattern, dirname(file)).length > 0;
   }
 }
 
-function correctLine(line: string, options: SlipOptions): readonly string[] {
-  if (/^\s*(#|$)/.test(line)) return [];
-  // git ignores final blanks.
-  const pattern = line.replace(/^!|(?<![\\ ]) +$/g, "");
-  if (/(?<!\\)\[[^\][]*$/.test(pattern))
-    options.onWarning?.(
-      `the pattern ${JSON.stringify(pattern)} has a [ without a ], and cannot match; write \\[`,
-    );
-  const isExclude = !/^\s*["']?!/.test(line);
-  return furtherPatterns(pattern, { ...options, isExclude }).filter((one) => !one.startsWith("!"));
+/** Returns `undefined` for a comment or an empty line. git ignores final blanks. */
+function patternIn(line: string): string | undefined {
+  return /^\s*(#|$)/.test(line) ? undefined : line.replace(/^!|(?<![\\ ]) +$/g, "");
+}
+
+/** Returns the other readings of a rule that ignores, marked with that rule. A line `!READING` exempts one. */
+function lenientRules(
+  line: string,
+  lines: readonly string[],
+  file: string,
+): readonly (string | { readonly pattern: string; readonly mark: string })[] {
+  const pattern = patternIn(line);
+  if (pattern === undefined || line.startsWith("!")) return [line];
+  return otherReadings(pattern, dirname(file))
+    .filter(
+      (reading) => !reading.startsWith("!") && !isCostly(reading) && !lines.includes(`!${reading}`),
+    )
+    .map((reading) => ({ pattern: reading, mark: `the pattern "${pattern}" in ${file}` }));
+}
+
+function isCostly(line: string): boolean {
+  return !line.startsWith("#") && line.split(/\*\*\\?\//).length - 1 > globstarsMax;
 }
 
 function refuseCostly(lines: readonly string[], file: string): void {
-  const costly = lines.findIndex(
-    (line) => !line.startsWith("#") && line.split(/\*\*\\?\//).length - 1 > globstarsMax,
-  );
+  const costly = lines.findIndex(isCostly);
   if (costly < 0) return;
   throw new LocalTreeError(
     `line ${costly + 1} of ${file} has **/ more than ${globstarsMax} times, which is too slow to match; simplify it, or use --exclude`,

@@ -1,10 +1,11 @@
-import { lstatSync, realpathSync, type Stats, statSync } from "node:fs";
+import { existsSync, lstatSync, realpathSync, type Stats, statSync } from "node:fs";
 import { join } from "node:path";
 import { directoriesAbove } from "../directories-above.ts";
 import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
 import { isScratchName } from "../scratch-name.ts";
 import { excludedBy, type FilterRule, inherited } from "./filter-rules.ts";
-import { IgnoreFiles } from "./ignore-files.ts";
+import { IgnoreFiles, ignoreFileName } from "./ignore-files.ts";
+import { guardRules, type SlipGuard } from "./pattern-slips.ts";
 import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
 
 /** Names that are left out unless an `include` rule spells them out. */
@@ -12,6 +13,8 @@ const defaultNames: readonly string[] = [".git", "lost+found"];
 
 /** What to publish of a directory. By default: everything, with links as links. */
 interface SelectionOptions {
+  /** The directory as the user wrote it. */
+  readonly name?: string;
   readonly rules?: readonly FilterRule[] | undefined;
   /** Whether `.smaltiignore` files and the default names apply. */
   readonly usesIgnores?: boolean;
@@ -19,7 +22,7 @@ interface SelectionOptions {
   readonly followsLinks?: boolean;
   /** Called for a path that only its default name excludes; possibly several times. */
   readonly onDefault?: (path: string) => void;
-  /** Called for a slip in a `.smaltiignore`; possibly several times. */
+  /** Called for a slip in a pattern; possibly several times. */
   readonly onWarning?: (message: string) => void;
 }
 
@@ -27,6 +30,8 @@ interface SelectionOptions {
 export class Selection {
   /** Whether a path is left out. It need not exist. */
   readonly excludes: PathTest;
+  /** Call it for each selected file before it is sent. */
+  readonly refuseSlip: SlipGuard;
   readonly #root: string;
   readonly #followsLinks: boolean;
 
@@ -35,7 +40,17 @@ export class Selection {
     this.#root = root;
     this.#followsLinks = options.followsLinks === true;
     const byRules = excludedBy(options.rules);
-    const byIgnores = options.usesIgnores === true ? ignoredIn(root, options) : () => false;
+    const { onWarning } = options;
+    const files = new IgnoreFiles(root, { onWarning });
+    const lenient = new IgnoreFiles(root, { isLenient: true });
+    const guardIgnores = inherited((path, isDirectory) => lenient.ignores(path, isDirectory));
+    const guard = guardRules(options.rules, { directory: options.name ?? root, onWarning });
+    this.refuseSlip = (path) => {
+      guard(path);
+      if (files.hasOtherReadings) guardIgnores(path, false);
+    };
+    if (options.usesIgnores === true) warnOfOuterFiles(root, onWarning);
+    const byIgnores = options.usesIgnores === true ? ignoredIn(files, options) : () => false;
     this.excludes = (path, isDirectory) =>
       byRules(path, isDirectory) || byIgnores(path, isDirectory);
   }
@@ -86,8 +101,16 @@ function unfollowable(link: string, problem: string): LocalTreeError {
   );
 }
 
-function ignoredIn(root: string, { rules = [], onDefault, onWarning }: SelectionOptions): PathTest {
-  const files = new IgnoreFiles(root, { onWarning });
+/** Unlike git, smalti does not know where a project begins. */
+function warnOfOuterFiles(root: string, onWarning: SelectionOptions["onWarning"]): void {
+  for (const file of directoriesAbove(root).map((above) => `${above}/${ignoreFileName}`))
+    if (onWarning !== undefined && existsSync(file))
+      onWarning(
+        `${file} is above the published directory, so its rules do not apply; repeat them in ${root}`,
+      );
+}
+
+function ignoredIn(files: IgnoreFiles, { rules = [], onDefault }: SelectionOptions): PathTest {
   // The common `--include '*/'` must not publish a repository.
   const requested = rules
     .filter(({ action, pattern }) => action === "include" && pattern.split("/").some(isDefaultName))

@@ -29,15 +29,15 @@ import { EpochTrust, verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { findConvicted } from "../trust/evidence.ts";
 import { checkAge } from "../trust/head-age.ts";
 import {
-  advanceWitnessed,
+  advanceMark,
   compareWithMark,
   type HighWaterMark,
   isNewer,
   type MarkStore,
   MemoryMarkStore,
-  markOf,
   pastEpochError,
   retryWhileBehind,
+  withSeen,
 } from "../trust/high-water.ts";
 import { consistencyFromTiles } from "../trust/tiles.ts";
 import { isProofOf, type LogWitnessOptions, WitnessedHeads } from "../trust/witnessed-heads.ts";
@@ -255,10 +255,9 @@ export class MirrorClient extends ContentClient {
    */
   remember(state: VerifiedHead): Promise<void> {
     return this.#serialise(async () => {
-      const [mark, receipt] = [await this.#marks?.read(), markOf(state)];
-      if (mark === undefined) await this.#marks?.write(receipt);
-      else if (state.logSize > (mark.receipt ?? mark).logSize)
-        await this.#marks?.write({ ...mark, receipt });
+      const mark = await this.#marks?.read();
+      const next = withSeen(mark, state);
+      if (next !== mark) await this.#marks?.write(next);
     });
   }
 
@@ -272,7 +271,7 @@ export class MirrorClient extends ContentClient {
     // A committee that has ended could have invented the state.
     const isFromPastEpoch = head.logSize < (this.#trust.network.parent?.at.size ?? 0);
     return this.#serialise(async () => {
-      const mark = (await this.#marks?.read()) ?? markOf(head);
+      const mark = withSeen(await this.#marks?.read(), head);
       const seen = mark.notices;
       if (seen !== undefined && seen.height >= head.height) return seen.root;
       if (root !== undefined && root !== seen?.root && !isFromPastEpoch)
@@ -303,14 +302,10 @@ export class MirrorClient extends ContentClient {
         ),
       );
     await Promise.all([mark?.receipt ?? [], mark ?? []].flat().map(compare));
-    const witnessedHeight = advanceWitnessed(mark, witnessed);
-    const next =
-      mark === undefined || isNewer(head, mark)
-        ? { ...markOf(head), ...(mark?.notices && { notices: mark.notices }) }
-        : mark;
-    if (next.witnessedHeight !== witnessedHeight)
-      await this.#marks.write({ ...next, witnessedHeight });
-    else if (next !== mark) await this.#marks.write(next);
+    // Another program may have advanced the mark meanwhile.
+    const stored = await this.#marks.read();
+    const next = advanceMark(stored, head, witnessed);
+    if (next !== stored) await this.#marks.write(next);
   }
 
   async #fetchHead(server: string, signal: AbortSignal): Promise<ReceivedHead> {

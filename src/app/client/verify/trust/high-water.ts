@@ -178,6 +178,30 @@ export function isNewer(
   return a.logSize > b.logSize || (a.logSize === b.logSize && a.leaseS > b.leaseS);
 }
 
+/** Returns the mark after a head that extends it; the same object if nothing changes. It lowers no field. */
+export function advanceMark(
+  mark: HighWaterMark | undefined,
+  head: VerifiedHead,
+  witnessed: number | undefined,
+): HighWaterMark {
+  const witnessedHeight = advanceWitnessed(mark, witnessed);
+  const { notices, receipt } = mark ?? {};
+  const kept = {
+    ...(notices && { notices }),
+    ...(receipt && receipt.logSize > head.logSize && { receipt }),
+  };
+  const next = mark === undefined || isNewer(head, mark) ? { ...markOf(head), ...kept } : mark;
+  return next.witnessedHeight === witnessedHeight ? next : { ...next, witnessedHeight };
+}
+
+/** Like {@link advanceMark}, for a state that has not been compared with the mark. */
+export function withSeen(mark: HighWaterMark | undefined, state: VerifiedHead): HighWaterMark {
+  if (mark === undefined) return markOf(state);
+  return state.logSize > (mark.receipt ?? mark).logSize
+    ? { ...mark, receipt: markOf(state) }
+    : mark;
+}
+
 /** Returns the witnessed height to store. Throws ROLLED_BACK if `height` is below the one in the mark. */
 export function advanceWitnessed(
   mark: HighWaterMark | undefined,

@@ -1,5 +1,6 @@
 import type { FastifyReply } from "fastify";
 import type { Digest } from "../../../../core/base/index.ts";
+import { codeOf } from "../../../../core/base/index.ts";
 import type { Refusal } from "../refuse.ts";
 import type { TreeHost } from "./tree-host.ts";
 import { readerFor } from "./tree-host.ts";
@@ -76,8 +77,9 @@ export async function manifestHeaders(
     for await (const piece of readerFor(host, file).stream(digest, 0, size)) pieces.push(piece);
     const type = manifestType(JSON.parse(Buffer.concat(pieces).toString()) as object);
     return type === undefined ? digestHeader : { ...digestHeader, "content-type": type };
-  } catch {
-    // A read error is reported when the bytes are sent.
+  } catch (error) {
+    // A host reports a read error when it sends the bytes. On a proxy, that read might succeed.
+    if (host.fetchNode !== undefined && codeOf(error) !== "") throw error;
     return digestHeader;
   }
 }

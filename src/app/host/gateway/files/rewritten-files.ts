@@ -69,8 +69,9 @@ export async function sendRewritten(
     try {
       const pieces = readerFor(host, file.leaf).stream(file.digest, 0, file.size);
       return (await readAll(pieces, file.size, base)).toString();
-    } catch {
-      // The caller then tries to send the stored file, and reports the read error.
+    } catch (error) {
+      // A host then tries to send the stored file, and reports the error. On a proxy, that read might succeed.
+      if (host.fetchNode !== undefined) throw error;
       return undefined;
     }
   };

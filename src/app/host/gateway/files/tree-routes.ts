@@ -78,6 +78,8 @@ function refuseUpstreamFailure(host: TreeHost, reply: FastifyReply, error: unkno
     throw error;
   const mapped = host.mapError?.(error);
   if (mapped === undefined) throw error;
+  for (const name of ["etag", "repr-digest", "last-modified", "content-type"])
+    reply.removeHeader(name);
   return refuse(reply, mapped.status, mapped.code, error.message);
 }
 
