@@ -123,6 +123,16 @@ const withoutLoaders = {
   },
 };
 
+/** Leaves out the code with which writers take part in consensus. */
+const judges = {
+  name: "judges",
+  setup({ onResolve }) {
+    onResolve({ filter: /\/algorithm-list\.js$/ }, ({ resolveDir }) => ({
+      path: join(resolveDir, "judge-list.js"),
+    }));
+  },
+};
+
 const shared = {
   absWorkingDir: root,
   bundle: true,
@@ -143,6 +153,20 @@ async function build(options) {
     const found = /^.*node_modules\/((@[^/]+\/)?[^/]+)/.exec(path)?.[0];
     if (found !== undefined) packages.add(found);
   }
+  return metafile;
+}
+
+/** Lists the source files and the packages of which a bundle has any code, for its auditors. */
+function sourcesOf({ outputs }) {
+  const names = Object.values(outputs)
+    .flatMap(({ inputs }) => Object.entries(inputs))
+    .filter(([path, { bytesInOutput }]) => bytesInOutput > 0 && !path.includes(":"))
+    .map(
+      ([path]) =>
+        /^.*(node_modules\/(@[^/]+\/)?[^/]+)/.exec(path)?.[1] ??
+        path.replace(/^dist\/(.*)\.js$/, "$1.ts"),
+    );
+  return `${[...new Set(names)].sort().join("\n")}\n`;
 }
 
 /** Lists the bundled packages with their licences, as the licences require. */
@@ -182,8 +206,14 @@ await build({
 });
 await build({
   ...forNode,
-  entryPoints: ["dist/src/cli/run-trees.js"],
+  entryPoints: ["dist/src/cli/run-publish.js"],
 });
+const reading = await build({
+  ...forNode,
+  entryPoints: ["dist/src/cli/run-reading.js"],
+  plugins: [...forNode.plugins, judges],
+});
+writeFileSync(join(out, "run-reading.sources.txt"), sourcesOf(reading));
 await build({
   ...forNode,
   entryPoints: {

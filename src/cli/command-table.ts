@@ -43,7 +43,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "ls [target]",
         description: "list TREE, TREE/PATH or a link; without a target, list all trees",
-        load: async () => (await import("./trees/tree-commands.ts")).lsCommand,
+        load: async () => (await import("./trees/file-commands.ts")).lsCommand,
       },
       {
         usage: "import <kind> <url> <tree>",
@@ -69,7 +69,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "cat <target>",
         description: "verify the file at TREE/PATH or at a link, and print it",
-        load: async () => (await import("./trees/tree-commands.ts")).catCommand,
+        load: async () => (await import("./trees/file-commands.ts")).catCommand,
       },
       {
         usage: "rm <targets...>",

@@ -38,8 +38,9 @@ else await (await loadRunner(args)).run(args);
 // A process can hang forever if its last task ends while V8 is still compiling (nodejs/node#54918).
 if (process.cpuUsage().user > 2_000_000) setTimeout(() => undefined, 50);
 
-/** The most latency-sensitive commands have a bundle of their own (`docs/decisions/33-bundle.md`). */
+/** The most latency-sensitive commands have bundles of their own (`docs/decisions/33-bundle.md`). */
 function loadRunner([first = ""]: readonly string[]): Promise<typeof import("./run.ts")> {
-  if (["publish", "ls", "cat", "get"].includes(first)) return import("./run-trees.ts");
+  if (["ls", "cat", "get"].includes(first)) return import("./run-reading.ts");
+  if (first === "publish") return import("./run-publish.ts");
   return import("./run.ts");
 }

@@ -15,9 +15,9 @@ import {
   MirrorClient,
   WritersClock,
 } from "../../app/client/verify/index.ts";
-import { loadGenesis } from "../../app/host/config/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { extractCredentials } from "../../app/shared/http/index.ts";
+import { loadGenesis } from "../../app/shared/trust-files/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import {

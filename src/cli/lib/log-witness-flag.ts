@@ -1,6 +1,6 @@
 import { Option } from "commander";
 import type { LogWitnessOptions } from "../../app/client/verify/index.ts";
-import { loadLogWitnessPolicy } from "../../app/host/config/index.ts";
+import { loadLogWitnessPolicy } from "../../app/shared/trust-files/index.ts";
 import { printStderr } from "./output.ts";
 
 export function logWitnessOption(): Option {

@@ -7,8 +7,8 @@ import {
   type LinkedMirror,
 } from "../../app/client/links/index.ts";
 import { isLocalIoError } from "../../app/client/verify/index.ts";
-import { loadGenesis } from "../../app/host/config/index.ts";
 import { formatLink, type LoadedNetwork } from "../../app/shared/genesis/index.ts";
+import { loadGenesis } from "../../app/shared/trust-files/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { type CommonOptions, genesisPath, stateDirectory } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";

@@ -7,6 +7,7 @@ import { relayModes } from "../../../core/broadcast/index.ts";
 import { labelNames } from "../../../core/committee/index.ts";
 import { isTreeName, isTreePattern } from "../../../core/mirror/index.ts";
 import { ConfigError, issueText } from "../../shared/genesis/index.ts";
+import { throwUnlessMissing } from "../../shared/trust-files/index.ts";
 import { type ConfigTables, withEnvironment } from "./environment.ts";
 import {
   addresses,
@@ -406,16 +407,6 @@ export async function loadConfig(directory: string): Promise<Config> {
     );
   }
   return parseConfig(decodeTextFile(bytes, configFile), configFile, process.env);
-}
-
-/** Throws CONFIG_UNREADABLE unless the file is missing. Replacing an existing but unreadable file would do harm. */
-export function throwUnlessMissing(path: string, error: unknown): void {
-  const { code } = error as NodeJS.ErrnoException;
-  if (code !== "ENOENT" && code !== "ENOTDIR")
-    throw new ConfigError(
-      "CONFIG_UNREADABLE",
-      `${path} cannot be read (${String(code)}); fix its permissions, or run as its owner`,
-    );
 }
 
 /** Validates a `host:port` that was passed in a command-line flag. Throws USAGE. */

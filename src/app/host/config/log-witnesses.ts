@@ -1,24 +1,8 @@
-import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
-import { decodeTextFile } from "../../../core/base/index.ts";
-import {
-  type LogWitness,
-  type LogWitnessPolicy,
-  parseLogWitnessPolicy,
-} from "../../../core/log-witness/index.ts";
+import type { LogWitness } from "../../../core/log-witness/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
+import { loadLogWitnessPolicy } from "../../shared/trust-files/index.ts";
 import type { Config } from "./config.ts";
-
-/** Reads a policy file. Throws CONFIG_UNREADABLE, CONFIG_MALFORMED. */
-export async function loadLogWitnessPolicy(path: string): Promise<LogWitnessPolicy> {
-  const bytes = await readFile(path).catch(({ code }: NodeJS.ErrnoException) => {
-    throw new ConfigError(
-      "CONFIG_UNREADABLE",
-      `the log witness policy "${path}" cannot be read (${code}); check its path and permissions`,
-    );
-  });
-  return parseLogWitnessPolicy(decodeTextFile(bytes, path), path);
-}
 
 /** Returns the log witnesses that a host's config names. Throws as {@link loadLogWitnessPolicy}. */
 export async function loadLogWitnesses(

@@ -1,12 +1,8 @@
-import type { Algorithm, FaultBudget } from "../../../core/consensus/index.ts";
+import type { FaultBudget } from "../../../core/consensus/index.ts";
 import { dag, dagGenesisSettings, type RuleName } from "../../../core/dag/index.ts";
-import { collector, pbft, votingGenesisSettings } from "../../../core/pbft/index.ts";
+import { votingGenesisSettings } from "../../../core/pbft/index.ts";
+import { algorithms } from "./algorithm-list.ts";
 import { ConfigError } from "./config-error.ts";
-import type { LoadedNetwork } from "./dag-names.ts";
-import { readGenesis } from "./genesis-file.ts";
-
-/** The consensus algorithms that this program implements. A genesis refers to them by name. */
-export const algorithms: readonly Algorithm[] = [dag, pbft, collector];
 
 /** Consensus algorithm and parameters for a new network. */
 export interface ConsensusChoice {
@@ -35,12 +31,4 @@ export function consensusOf(
   if (choice.rule !== undefined)
     throw new ConfigError("USAGE", `--rule applies only to the dag; ${consensus} has one rule`);
   return votingGenesisSettings(consensus, n, choice.f);
-}
-
-/**
- * Parses and validates the text of a genesis, for any consensus algorithm of this release. `source` names the text in
- * errors, for example by its file name. Throws {@link ConfigError} with GENESIS_* or RULE_*.
- */
-export function parseGenesis(text: string, source: string): LoadedNetwork {
-  return readGenesis(text, source, algorithms);
 }

@@ -15,7 +15,7 @@ import {
   genesisState,
   type LogLeaf,
 } from "../../../core/mirror/index.ts";
-import { ConfigError } from "../../shared/genesis/index.ts";
+import { ConfigError } from "../genesis/index.ts";
 
 /** Returns why a value does not survive encoding and decoding; `undefined` if it does. */
 function roundTripFault<T>(

@@ -1,8 +1,8 @@
 import { readFile } from "node:fs/promises";
 import { decodeTextFile } from "../../../core/base/index.ts";
-import { ConfigError, type LoadedNetwork, parseGenesis } from "../../shared/genesis/index.ts";
-import { throwUnlessMissing } from "./config.ts";
+import { ConfigError, type LoadedNetwork, parseGenesis } from "../genesis/index.ts";
 import { refuseUnreadableGenesis } from "./readable-genesis.ts";
+import { throwUnlessMissing } from "./unreadable-file.ts";
 
 /** Loads a genesis file with {@link parseGenesis}. */
 export async function loadGenesis(path: string): Promise<LoadedNetwork> {
