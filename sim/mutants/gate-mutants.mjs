@@ -707,8 +707,8 @@ export const gateMutants = [
   },
   {
     file: "io/files/directory-lock.js",
-    find: "if (tryLock(file.fd))",
-    put: "if (true)",
+    find: "return tryLock(fd)",
+    put: "return true",
     says: "a store: its directory is not locked",
     test: "io/files/directory-lock",
   },
@@ -833,8 +833,8 @@ export const gateMutants = [
   },
   {
     file: "app/host/store/missing-log.js",
-    find: "if (await hasLog(directory))",
-    put: "if (false)",
+    find: "if (!(await hasLog(directory)))",
+    put: "if (true)",
     says: "a store: a sole writer starts on an empty mount point of its content",
     test: "walk/accidents",
   },

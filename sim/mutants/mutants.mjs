@@ -1,6 +1,7 @@
 // Bugs to plant: one line of the built safety code each. `file` below dist/src, `find` stands there exactly once.
 // `test` names the test file that must notice it, such as "core/mirror/dkg"; without it, seeds and then all tests are tried.
 import { broadcastMutants } from "./broadcast-mutants.mjs";
+import { clientMutants } from "./client-mutants.mjs";
 import { durabilityMutants } from "./durability-mutants.mjs";
 import { embargoMutants } from "./embargo-mutants.mjs";
 import { gateMutants } from "./gate-mutants.mjs";
@@ -17,6 +18,7 @@ export const mutants = [
   ...votingMutants,
   ...walkMutants,
   ...gateMutants,
+  ...clientMutants,
   ...registerMutants,
   ...broadcastMutants,
   ...durabilityMutants,

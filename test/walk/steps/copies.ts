@@ -39,7 +39,12 @@ async function followChanges(world: World, random: Prng): Promise<void> {
     recordFiles(world, tree, files);
     const get = ["get", tree, copy, "--trust-copy", ...replacing];
     if (random.below(2) === 0) await world.breakOff(random.below(60), ...get);
-    await download(world, ...get);
+    // The second version comes by two runs at once.
+    const runs = await Promise.allSettled(
+      Array.from({ length: 1 + version }, () => download(world, ...get)),
+    );
+    for (const run of runs)
+      if (run.status === "rejected") assert.match(String(run.reason), /DESTINATION_BUSY/);
     await compareCopy(world, tree, copy);
   }
 }

@@ -13,7 +13,9 @@ const keptMax = 10_000;
 
 /** Collects what is left out of a tree, so that nothing is left out silently. */
 export class Omissions {
+  /** Bound: `keptMax`. */
   readonly #omitted: Omission[] = [];
+  /** Bound: `keptMax`. */
   readonly #empty: string[] = [];
   /** Paths that are left out by default. Bound: `keptMax`. */
   readonly #defaults = new Set<string>();

@@ -12,6 +12,7 @@ import {
 import type { LocalChanges, LocalDifference } from "./local-changes.ts";
 import type { Omissions } from "./omissions.ts";
 
+/** What an update does to a path. */
 export type ChangeKind = "added" | "changed" | "deleted";
 
 /** The changes that publishing would make, and what it leaves out. */

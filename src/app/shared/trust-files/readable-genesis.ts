@@ -57,10 +57,11 @@ export function memberFault(member: Member): string | undefined {
  * Returns a description of the first one that does not round-trip; `undefined` if all do.
  */
 export function genesisRoundTripFault(network: Network): string | undefined {
-  const [{ genesis, configuration, consensus, group } = network] = lineageOf(network);
+  const [{ genesis, configuration, group } = network] = lineageOf(network);
   const { administrators, publishers, timeMs, protocol } = genesis;
   const policy = { version: 0, administrators, publishers };
-  const state = genesisState({ policy, commit: consensus.genesisDigest, timeMs, protocol });
+  // Any digest will do, and a program that only verifies has none for the first commit.
+  const state = genesisState({ policy, commit: group, timeMs, protocol });
   // Order time starts at the time of the genesis, and only advances.
   const tsMs = timeMs + lifetimeMs;
   const leaf: LogLeaf = { kind: "state", height: Height(1), state: group, tsMs };
