@@ -5,6 +5,7 @@ import { basename, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import {
   type FilterRule,
+  guardRules,
   LineReader,
   Selection,
   textLines,
@@ -19,10 +20,9 @@ function sourceOf(t: TestContext): string {
 }
 
 /** Returns what happens to `private/key` under a pattern: as a flag, and as a line of `.smaltiignore`. */
-function outcomes(directory: string, pattern: string, exempt?: string): string[] {
-  writeFileSync(join(directory, ".smaltiignore"), exempt ? `!${exempt}\n${pattern}` : pattern);
+function outcomes(directory: string, pattern: string): string[] {
+  writeFileSync(join(directory, ".smaltiignore"), pattern);
   const flags: FilterRule[] = [{ action: "exclude", pattern }];
-  if (exempt) flags.push({ action: "include", pattern: exempt });
   return [false, true].map((usesIgnores) => {
     let outcome = "sent";
     const onWarning = (): void => {
@@ -67,6 +67,10 @@ test("a file that a pattern misses by a slip is refused, and a pattern that cann
       "{a, private}/{b,key}",
       "key,*.pem",
       "^key$",
+      "**\\*ey",
+      "{a,{b,key}}",
+      "ke*,*.env",
+      "private/ other/",
       " - key",
     ],
     named: ["../private", "./other", "^other", "$HOME/private"],
@@ -75,6 +79,7 @@ test("a file that a pattern misses by a slip is refused, and a pattern that cann
       "/build/",
       "key/",
       "*,v",
+      "*ey,cover",
       "*~",
       "~$*",
       "my key",
@@ -90,10 +95,22 @@ test("a file that a pattern misses by a slip is refused, and a pattern that cann
     for (const pattern of patterns)
       assert.deepEqual(outcomes(directory, pattern), [outcome, outcome], pattern);
   assert.deepEqual(
-    outcomes(directory, `${own}/*`, "/*"),
+    outcomes(directory, `[s]${own.slice(1)}/*`),
     ["sent", "sent"],
     "the cure in the error",
   );
+});
+
+test("a slip in an include rule deletes nothing", (t) => {
+  const guard = guardRules(
+    [
+      { action: "include", pattern: "{a,b}" },
+      { action: "exclude", pattern: "*" },
+    ],
+    { directory: sourceOf(t) },
+  );
+  guard("c");
+  assert.throws(() => guard("b"), { code: "USAGE" });
 });
 
 test("a .smaltiignore that cannot be read is an error", (t) => {

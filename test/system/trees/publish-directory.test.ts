@@ -43,7 +43,13 @@ describe("publishDirectory", () => {
     assert.equal((await publish()).published?.verified.height, 1);
     assert.equal((await publish()).published, undefined);
     rmSync(at("site/d"), { recursive: true });
-    await assert.rejects(publish({ delete: true }), { code: "TOO_MANY_DELETIONS" });
+    for (const options of [
+      { exclude: ["d"] },
+      { filter: [{ pattern: "d" }] },
+      { filter: [{ action: "exclude", pattern: "./d" }] },
+    ])
+      await assert.rejects(publish({ ...options, delete: true, maxDelete: 1 }), { code: "USAGE" });
+    await assert.rejects(publish({ deleteExcluded: true }), { code: "TOO_MANY_DELETIONS" });
     copyFileSync(at("keys/publisher.json"), at("site/key"));
     await assert.rejects(publish(), { code: "KEY_UNSAFE" });
     await download({ ...open(), target: "t" }, { to: at("copy") });

@@ -15,7 +15,7 @@ import type { Omissions } from "./omissions.ts";
 export interface LocalFlags {
   /** Rules of rsync. An excluded path is neither written nor deleted. */
   readonly filter?: readonly FilterRule[];
-  /** Whether `delete` covers excluded files too. */
+  /** Whether to delete excluded files too. It implies `delete`. */
   readonly deleteExcluded?: boolean;
   /** Whether a link counts as the file or directory that it leads to. */
   readonly copyLinks?: boolean;

@@ -94,10 +94,13 @@ class Placement implements Sink {
   push(difference: OrderedDifference): void {
     const { into, deleteExcluded, omissions } = this.#options;
     const { path, after, isReplaced } = difference;
-    if (after !== undefined) this.#selection.refuseSlip(path);
+    const isSelected =
+      after !== undefined || !this.#selection.excludes(path, false) || deleteExcluded === true;
+    if (isSelected && (after !== undefined || this.#options.delete === true))
+      this.#selection.refuseSlip(path);
     if (this.#obstacle !== undefined) into.push(this.#obstacle);
     this.#obstacle = undefined;
-    if (after !== undefined || deleteExcluded === true || !this.#selection.excludes(path, false))
+    if (isSelected)
       into.push(
         this.#path === "" ? difference : { ...difference, path: joinTreePath(this.#path, path) },
       );

@@ -5,7 +5,13 @@ import { CodedError } from "../../../core/base/index.ts";
 import type { Entry } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
-import { directoriesAbove, excludedBy, guardRules, refuseExcludedFile } from "../local/index.ts";
+import {
+  directoriesAbove,
+  excludedBy,
+  guardRules,
+  refuseExcludedFile,
+  type SlipGuard,
+} from "../local/index.ts";
 import {
   asDirectory,
   compareDestination,
@@ -65,23 +71,33 @@ export function compareCopy(
         ));
     const { path } = destination;
     const prefix = path === "" ? "" : `${path}/`;
+    const guards = [from, to].map((one) =>
+      guardRules(options.filter, {
+        directory: `/${one.tree}/${one.path}`,
+        onWarning: remote.onSlip,
+      }),
+    );
     await pushAll(
       compareDestination(client, destination, entry),
-      selecting(prefix, remote, options),
+      selecting(prefix, guards, options),
     );
     return { path: isDirectory ? prefix : path, treeRoot: asDirectory(destination).root };
   };
 }
 
 /** Drops the differences that the filter excludes. Its patterns are relative to `prefix`. */
-function selecting(prefix: string, { onSlip }: Remote, { filter, into }: CompareOptions): Sink {
+function selecting(
+  prefix: string,
+  guards: readonly SlipGuard[],
+  { filter, into }: CompareOptions,
+): Sink {
   const excludes = excludedBy(filter);
-  const refuseSlip = guardRules(filter, { directory: undefined, onWarning: onSlip });
   return {
     push: (difference) => {
       const { path, isReplaced } = difference;
       const isExcluded = path.startsWith(prefix) && excludes(path.slice(prefix.length), false);
-      if (!isExcluded && path.startsWith(prefix)) refuseSlip(path.slice(prefix.length));
+      if (!isExcluded && path.startsWith(prefix))
+        for (const guard of guards) guard(path.slice(prefix.length));
       // A path may be too long or too deep in its new place.
       if (!isExcluded) into.push({ ...difference, path: joinTreePath(path, "") });
       else if (isReplaced)

@@ -45,7 +45,7 @@ export interface CopyOptions {
   readonly maxDelete?: number | undefined;
   /** Rules of rsync. An excluded path is neither written nor deleted. */
   readonly filter?: readonly FilterRule[] | undefined;
-  /** Whether `delete` covers excluded files too. */
+  /** Whether to delete excluded files too. It implies `delete`. */
   readonly deleteExcluded?: boolean | undefined;
   /** Where to keep records that spare the next run from reading every file. Default: none are kept. */
   readonly cacheDirectory?: string | undefined;
@@ -55,6 +55,7 @@ export interface CopyOptions {
   readonly signal?: AbortSignal | undefined;
   /** Called with the bytes that are checked or written, and their total. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
+  /** Called for each note, such as a pattern that cannot match. */
   readonly onWarning?: ((message: string) => void) | undefined;
   /** Called at the end for each local file that is not in the tree, whether it was deleted or kept. */
   readonly onExtraneous?: ((path: string) => void) | undefined;
@@ -225,11 +226,11 @@ async function planChanges(run: Run, options: CopyOptions): Promise<CopyPlan | u
 
 /** Deletes the extraneous files that cannot wait, and returns how to delete the others. Throws TOO_MANY_DELETIONS. */
 async function removeObstacles(
-  { client, refuseSlip, deletesExcluded, destination: { directory } }: Run,
+  { client, refuseSlip, destination: { directory } }: Run,
   { plan, trusted }: { readonly plan: CopyPlan; readonly trusted: CopyState | undefined },
   { maxDelete: share = defaultMaxDelete }: CopyOptions,
 ): Promise<() => void> {
-  for (const path of deletesExcluded ? [] : plan.extraneous) refuseSlip(path);
+  for (const path of plan.extraneous) refuseSlip(path);
   const deleted = plan.extraneous.length;
   const total =
     trusted === undefined

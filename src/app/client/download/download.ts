@@ -9,7 +9,7 @@ import {
   updateCopy,
 } from "../copy/index.ts";
 import { type LinkOptions, openLinkView } from "../links/index.ts";
-import { refuseExcludedFile } from "../local/index.ts";
+import { checkedOptions, refuseExcludedFile } from "../local/index.ts";
 import type { MirrorClient } from "../verify/index.ts";
 import { openView, type VerifiedView, type ViewOptions } from "../view/index.ts";
 import { chooseDestination, type LocalPlace, refuseFormerFile } from "./choose-destination.ts";
@@ -39,7 +39,7 @@ export async function download(
 ): Promise<DownloadResult> {
   options.signal?.throwIfAborted();
   const view = await openSource(source, options);
-  return downloadView(view, options).catch((error: unknown) => {
+  return downloadView(view, checkedOptions(options)).catch((error: unknown) => {
     options.signal?.throwIfAborted();
     throw error;
   });

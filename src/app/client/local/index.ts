@@ -26,6 +26,7 @@ export { readLeaf, scanConcurrency } from "./read-leaf.ts";
 export { isWithin, realPath } from "./real-path.ts";
 export { type Extent, ScratchFile } from "./scratch-file.ts";
 export { isScratchName, scratchName } from "./scratch-name.ts";
+export { checkedOptions } from "./select/filter-options.ts";
 export { excludedBy, type FilterRule, refuseExcludedFile } from "./select/filter-rules.ts";
 export { IgnoreFiles, ignoreFileName } from "./select/ignore-files.ts";
 export { guardRules, type SlipGuard, warnIfFutile, warnOnce } from "./select/pattern-slips.ts";

@@ -1,6 +1,6 @@
 import type { Signer } from "../../../core/crypto/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
-import { warnOnce } from "../local/index.ts";
+import { checkedOptions, warnOnce } from "../local/index.ts";
 import type { Published, PublishProgress } from "../publish/index.ts";
 import { EpochTrust, MirrorClient } from "../verify/index.ts";
 import { localUpdate } from "./local-update.ts";
@@ -58,7 +58,7 @@ export async function publishDirectory(
   options.signal?.throwIfAborted();
   const result = await updateTree(
     sessionOf(options),
-    await localUpdate(directory, target, options),
+    await localUpdate(directory, target, checkedOptions(options)),
   );
   return {
     ...result.plan.counts,

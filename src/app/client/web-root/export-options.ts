@@ -49,6 +49,7 @@ export interface WebRootExportOptions {
   readonly signal?: AbortSignal | undefined;
   /** Called for the first update, and for each that changes the height or a file. */
   readonly onUpdate?: ((update: WebRootUpdate) => void) | undefined;
+  /** Called for each note, such as an omitted path. */
   readonly onWarning?: ((message: string) => void) | undefined;
 }
 

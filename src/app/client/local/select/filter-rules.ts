@@ -12,6 +12,13 @@ export interface FilterRule {
  * decides. Throws USAGE for a malformed pattern.
  */
 export function excludedBy(rules: readonly FilterRule[] = []): PathTest {
+  const isValid = (rule: FilterRule): boolean =>
+    /^(in|ex)clude$/.test(rule?.action) && typeof rule.pattern === "string";
+  if (!Array.isArray(rules) || !rules.every(isValid))
+    throw new CodedError(
+      "USAGE",
+      'a filter is a list of rules such as { action: "exclude", pattern: "*.tmp" }',
+    );
   if (rules.length === 0) return () => false;
   const compiled = rules.map(({ action, pattern }) => ({
     action,

@@ -64,12 +64,7 @@ export class IgnoreFiles {
       const { ignored, unignored, rule } = rules.test(
         path.slice(prefix.length) + (isDirectory ? "/" : ""),
       );
-      if (ignored && rule?.mark !== undefined)
-        throw slipError(path, {
-          rule: rule.mark,
-          reading: rule.pattern,
-          exemption: `add "!${rule.pattern}" as the first line`,
-        });
+      if (ignored && rule?.mark !== undefined) throw slipError(path, rule.mark, rule.pattern);
       if (ignored || unignored) return ignored;
     }
     return false;
@@ -109,8 +104,7 @@ export class IgnoreFiles {
       return undefined;
     const lines = textLines(bytes, file);
     refuseCostly(lines, file);
-    if (this.#isLenient)
-      return noRules().add(lines.flatMap((line) => lenientRules(line, lines, file)));
+    if (this.#isLenient) return noRules().add(lines.flatMap((line) => lenientRules(line, file)));
     for (const line of lines) this.#inspect(line, file);
     return noRules().add(lines);
   }
@@ -131,18 +125,15 @@ function patternIn(line: string): string | undefined {
   return /^\s*(#|$)/.test(line) ? undefined : line.replace(/^!|(?<![\\ ]) +$/g, "");
 }
 
-/** Returns the other readings of a rule that ignores, marked with that rule. A line `!READING` exempts one. */
+/** Returns the other readings of a rule that ignores, marked with that rule. */
 function lenientRules(
   line: string,
-  lines: readonly string[],
   file: string,
 ): readonly (string | { readonly pattern: string; readonly mark: string })[] {
   const pattern = patternIn(line);
   if (pattern === undefined || line.startsWith("!")) return [line];
   return otherReadings(pattern, dirname(file))
-    .filter(
-      (reading) => !reading.startsWith("!") && !isCostly(reading) && !lines.includes(`!${reading}`),
-    )
+    .filter((reading) => !reading.startsWith("!") && !isCostly(reading))
     .map((reading) => ({ pattern: reading, mark: `the pattern "${pattern}" in ${file}` }));
 }
 

@@ -2,18 +2,18 @@
 // meaning, but if it misses a file that it was probably meant for, the command refuses to touch that file.
 
 import { resolve } from "node:path";
-import { BoundedSet, CodedError, shellQuote } from "../../../../core/base/index.ts";
+import { BoundedSet, CodedError } from "../../../../core/base/index.ts";
 import { realPath } from "../real-path.ts";
-import { type FilterRule, inherited } from "./filter-rules.ts";
+import { excludedBy, type FilterRule, inherited } from "./filter-rules.ts";
 import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
 
-/** The local directory to which patterns apply, if there is one, and who hears of those that cannot match. */
+/** The directory to which patterns apply, and who hears of those that cannot match. */
 export interface SlipOptions {
-  readonly directory: string | undefined;
+  readonly directory: string;
   readonly onWarning?: ((message: string) => void) | undefined;
 }
 
-/** Throws USAGE for the path of a file that only a slip keeps from being excluded. */
+/** Throws USAGE for the path of a file that only a slip keeps from being excluded, or included. */
 export type SlipGuard = (path: string) => void;
 
 const readingsMax = 256;
@@ -25,18 +25,19 @@ const slips: readonly (readonly [slip: RegExp, replacement: string])[] = [
   [/(?<=\S)(\s+#|#\s).*$/, ""],
   [/^\s+|(?<![\\\s])\s+$|\p{Cf}/gu, ""],
   [/^["'`“„‘](.+)["'`”“’],?$/, "$1"],
-  [/\\(?=[ ()&'])/g, ""],
+  [/\\(?=[ ()&'.])/g, ""],
   // The syntax of other lists, of regular expressions, and of Windows.
   [/^(- |(--)?exclude[ =])/, ""],
   [/^\^(?=[\w.\\])|(?<=\w)\$$/g, ""],
-  [/(?<!\\)\\(?=[\p{L}\d_])|(?<=[\p{L}\d_.])\\(?=[.*]|$)/gu, "/"],
+  [/(?<!\\)\\(?=[\p{L}\d_])|(?<=[\p{L}\d_.]|\*\*)\\(?=[.*]|$)/gu, "/"],
   [/^\.\/|^\$\{?PWD\}?\/|\/(\.?\/)+|\/\.$/g, "/"],
 ];
 
 /** Returns what else a pattern may have been meant to say. It depends on no file, so it is the same in every run. */
-export function otherReadings(pattern: string, directory: string | undefined): readonly string[] {
-  if (pattern.length > patternLengthMax) return [];
-  const bases = directory === undefined ? [] : [resolve(directory), realPath(directory)];
+export function otherReadings(pattern: string, directory: string): readonly string[] {
+  // One character in brackets marks a pattern as deliberate, and does not change what it matches.
+  if (pattern.length > patternLengthMax || /\[.\]/u.test(pattern)) return [];
+  const bases = [resolve(directory), realPath(directory)];
   const readings = new Set([pattern]);
   for (const text of readings) {
     if (readings.size > readingsMax) break;
@@ -53,10 +54,15 @@ export function otherReadings(pattern: string, directory: string | undefined): r
 
 /** Expands `{a,b}`, or splits several patterns on one line. */
 function alternativesIn(text: string): readonly string[] {
-  const [, before, choices, after] = /^([^{]*)\{([^{},]*,[^{}]*)\}(.*)$/.exec(text) ?? [];
+  const [, before, choices, after] = /^(.*?)\{([^{},]*,[^{}]*)\}(.*)$/.exec(text) ?? [];
   if (choices !== undefined)
     return choices.split(",").map((choice) => `${before}${choice.trim()}${after}`);
-  return /[[#]/.test(text) ? [] : text.split(/(?<=[\w/])(?:[,;|] *(?=\w\w|\*?\.\w)| +(?=\*?\.\w))/);
+  if (/[[#]/.test(text)) return [];
+  // Names such as `*.py,cover` have a comma of their own.
+  const separator = text.includes("*")
+    ? /(?<=[\w/]\*?)[,;| ]+(?=\*?\.\w)|(?<=[\w/]), +/
+    : /(?<=[\w/])[,;|] *(?=[\w.]\w)|(?<=\/) +|(?<=\w) +(?=\.\w)/;
+  return text.split(separator);
 }
 
 /** Anchors a pattern that begins with the last names of the directory's own path, as a shell completes it. */
@@ -81,47 +87,41 @@ export function warnIfFutile(pattern: string, { onWarning }: Pick<SlipOptions, "
     onWarning?.(`the pattern "${pattern}" is taken literally, with any ~, variable or blank`);
 }
 
-/** The error of a {@link SlipGuard}. `rule` names the pattern, and `exemption` says how to keep the path. */
-export function slipError(
-  path: string,
-  { rule, reading, exemption }: Readonly<Record<"rule" | "reading" | "exemption", string>>,
-): CodedError {
+/** The error of a {@link SlipGuard}. `rule` names the pattern. */
+export function slipError(path: string, rule: string, reading: string): CodedError {
   return new CodedError(
     "USAGE",
-    `${rule} does not match ${JSON.stringify(path)}, but "${reading}" would; nothing was changed. If you meant that, write it instead, one pattern per rule; otherwise ${exemption}`,
+    `${rule} does not match ${JSON.stringify(path)}, but "${reading}" would; nothing was changed. Rewrite it in that way, with a rule for each alternative if it lists several. If it is right as it is, put one of its characters in brackets, as in [a]`,
   );
 }
 
-/** Warns of rules that cannot match, and returns the guard for the paths that they do not exclude. */
+/** Warns of rules that cannot match, and returns the guard for the paths that are about to be sent or deleted. */
 export function guardRules(
-  rules: readonly FilterRule[] | undefined,
+  given: readonly FilterRule[] | undefined,
   options: SlipOptions,
 ): SlipGuard {
-  const isExempt = (reading: string): boolean =>
-    rules?.some(({ action, pattern }) => action === "include" && pattern === reading) === true;
-  const tests = (rules ?? []).flatMap(({ action, pattern }) => {
+  const rules = given ?? [];
+  const excludes = excludedBy(rules);
+  const tests = rules.flatMap(({ action, pattern }) => {
     warnIfFutile(pattern, options);
-    const readings =
-      action === "include"
-        ? [pattern]
-        : otherReadings(pattern, options.directory).filter((one) => !isExempt(one));
-    return readings.map((reading) => ({
+    return [pattern, ...otherReadings(pattern, options.directory)].map((reading) => ({
       action,
       pattern,
       reading,
       matches: compileReading(reading),
     }));
   });
-  if (tests.every(({ action }) => action === "include")) return () => undefined;
+  if (tests.length === rules.length) return () => undefined;
   const test = inherited((path, isDirectory) => {
-    const found = tests.find(({ matches }) => matches(path, isDirectory));
-    if (found?.action !== "exclude") return false;
-    const exemption = `add --include ${shellQuote(found.reading)} as the last rule`;
-    throw slipError(path, {
-      rule: `the pattern "${found.pattern}"`,
-      reading: found.reading,
-      exemption,
-    });
+    const isExcluded = excludes(path, isDirectory);
+    const opposite = isExcluded ? "include" : "exclude";
+    const first = tests.find(
+      (one) =>
+        (one.action === opposite || one.reading === one.pattern) && one.matches(path, isDirectory),
+    );
+    if (first?.action === opposite)
+      throw slipError(path, `the pattern "${first.pattern}"`, first.reading);
+    return isExcluded;
   });
   return (path) => void test(path, false);
 }

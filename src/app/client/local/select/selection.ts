@@ -30,7 +30,7 @@ interface SelectionOptions {
 export class Selection {
   /** Whether a path is left out. It need not exist. */
   readonly excludes: PathTest;
-  /** Call it for each selected file before it is sent. */
+  /** Call it for each file before it is sent or deleted. */
   readonly refuseSlip: SlipGuard;
   readonly #root: string;
   readonly #followsLinks: boolean;
@@ -47,7 +47,7 @@ export class Selection {
     const guard = guardRules(options.rules, { directory: options.name ?? root, onWarning });
     this.refuseSlip = (path) => {
       guard(path);
-      if (files.hasOtherReadings) guardIgnores(path, false);
+      if (files.hasOtherReadings && !this.excludes(path, false)) guardIgnores(path, false);
     };
     if (options.usesIgnores === true) warnOfOuterFiles(root, onWarning);
     const byIgnores = options.usesIgnores === true ? ignoredIn(files, options) : () => false;
