@@ -10,6 +10,7 @@ import { ChangeWaiters } from "../../../src/app/host/register-server/change-wait
 import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";
+import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import {
   decodeReply,
   encodeRequest,
@@ -46,16 +47,16 @@ function seatIn(network: Network, author = 0) {
   return { writer: { author, signer: signer(key) }, isIntact: true };
 }
 
-/** The network with the same writers and new keys. */
-function nextOf(network: Network): Network {
+/** The network with its first `n` writers and new keys. */
+function nextOf(network: Network, n = network.writers.length): Network {
   const epoch = network.epoch + 1;
-  const members = network.configuration.members.map((member, i) => ({
+  const members = network.configuration.members.slice(0, n).map((member, i) => ({
     ...member,
     blockKey: signer(`block ${i} ${epoch}`).publicKey,
     cosignKey: signer(`cosign ${i} ${epoch}`).publicKey,
   }));
   const next = successorOf(network, {
-    configuration: { ...network.configuration, epoch, members },
+    configuration: { ...network.configuration, ...dagGenesisSettings(n), epoch, members },
     at: { size: 1, root: new Uint8Array(32), note: "", commit: { index: 1, digest: nonce } },
     tsMs: 1,
   });
@@ -165,6 +166,25 @@ describe("the register service of a host", () => {
     const stranger = await replica.respond(inventory(1, 5));
     assert.ok(!stranger.ok && stranger.error.code === "NOT_FOUND");
   });
+
+  for (const [sizes, expected] of [
+    [[7, 7], { isServing: true, isComplete: true }],
+    [[7, 4], { isServing: false, isComplete: false }],
+    [[7, 4, 4], { isServing: false, isComplete: false }],
+    [[4, 1], { isServing: false, isComplete: false }],
+  ] as const)
+    test(`with committees of ${sizes.join(", ")}, a writer that stays serves only what cannot be stale`, async () => {
+      let { network } = new RegisterServers(sizes[0]);
+      const replica = openReplica(new SimStateStore(() => undefined));
+      after(() => replica.stop());
+      await replica.enter(network, seatIn(network));
+      for (const n of sizes.slice(1)) {
+        network = nextOf(network, n);
+        await replica.enter(network, seatIn(network));
+      }
+      const { ok: isServing } = await replica.respond(read(network.epoch));
+      assert.deepEqual({ isServing, isComplete: replica.isComplete }, expected);
+    });
 
   test("a host that left the committee deletes its registers once others have them", async () => {
     const store = new SimStateStore(() => undefined);

@@ -115,7 +115,8 @@ export class Periods {
 
   /**
    * The epoch whose committee may have writes that this host missed while it stayed a writer: the last epoch whose
-   * successor gained a new writer. `undefined` if none joined since {@link completeBefore}.
+   * successor gained a new writer, or lets fewer writers miss a write. `undefined` if there is none since
+   * {@link completeBefore}.
    */
   missedEpoch(network: Network): number | undefined {
     for (let next = network; next.epoch > this.completeBefore; ) {
@@ -123,7 +124,26 @@ export class Periods {
       if (previous?.group !== network.group) return undefined;
       const old = new Set(previous.writers.map(({ nodeKey }) => nodeKey));
       if (next.writers.some(({ nodeKey }) => !old.has(nodeKey))) return previous.epoch;
+      if (spareOf(next) < spareOf(previous) && !isRefounded(next)) return previous.epoch;
       next = previous;
+    }
+    return undefined;
+  }
+
+  /**
+   * The first epoch of this writer in which a quorum could consist of faulty writers and of those that missed a write, as
+   * after a committee has shrunk. The host must not respond for that epoch or a later one until it has fetched.
+   */
+  firstUnsafeEpoch(network: Network): number | undefined {
+    const { completeBefore } = this;
+    let missing = 0;
+    for (const one of lineageOf(network)) {
+      if (one.group !== network.group || one.epoch < completeBefore) continue;
+      // What a lost committee stored is not guaranteed.
+      if (isRefounded(one)) missing = 0;
+      const hasStayed = (this.covering(one.epoch)?.since ?? one.epoch) < one.epoch;
+      if (hasStayed && missing + one.faults.f >= one.quorum) return one.epoch;
+      missing = Math.max(missing, spareOf(one));
     }
     return undefined;
   }
@@ -178,6 +198,10 @@ export class Periods {
     this.#store.write([[completeBeforeKey, undefined]]);
   }
 }
+
+/** The number of writers that can miss an acknowledged write. */
+const spareOf = ({ writers, quorum }: Network): number => writers.length - quorum;
+const isRefounded = ({ parent }: Network): boolean => parent?.at.refounded !== undefined;
 
 /** Returns the runs of consecutive epochs of the group in which this host is a writer. */
 function writerRuns(

@@ -49,6 +49,9 @@ export class RegisterReplica {
   #transfer: RegisterTransfer | undefined;
   /** Fetches the writes that this host missed while it stayed a writer. */
   #backfill: RegisterTransfer | undefined;
+  /** See {@link Periods.firstUnsafeEpoch}. */
+  #unsafeEpoch: number | undefined;
+  #isStopping = false;
   #transferring: Promise<void> = Promise.resolve();
   #removing: Promise<void> = Promise.resolve();
 
@@ -112,6 +115,7 @@ export class RegisterReplica {
     if (this.#periods.isRemoving) await this.#remove();
     this.#network = network;
     this.#periods.enter(network, isIntact);
+    this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
     await this.#groupCommit.sync();
     if (writer !== undefined) {
       const deps = { view: this.#store, verifier: this.#verifier, mayWrite: this.#mayWrite };
@@ -149,24 +153,37 @@ export class RegisterReplica {
       this.#periods.complete(period);
       await this.#groupCommit.sync();
     }
+    await this.#fetchMissed(network, (sourceEpoch) => {
+      this.#backfill = new RegisterTransfer({ ...options, sourceEpoch, wasMember: true });
+      return this.#backfill.run();
+    });
+  }
+
+  /** Fetches what this host missed while it stayed a writer. `fetchFrom` returns false if it was stopped. */
+  async #fetchMissed(
+    network: Network,
+    fetchFrom: (epoch: number) => Promise<boolean>,
+  ): Promise<void> {
+    for (;;) {
+      this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
+      if (this.#unsafeEpoch === undefined) break;
+      if (this.#isStopping || !(await fetchFrom(this.#unsafeEpoch - 1))) return;
+      this.#periods.completeUntil(this.#unsafeEpoch);
+      await this.#groupCommit.sync();
+    }
     if (this.#server === undefined) return;
     const missedEpoch = this.#periods.missedEpoch(network);
-    if (missedEpoch !== undefined) {
-      this.#backfill = new RegisterTransfer({
-        ...options,
-        sourceEpoch: missedEpoch,
-        wasMember: true,
-      });
-      if (!(await this.#backfill.run())) return;
-    }
+    if (missedEpoch !== undefined && !(await fetchFrom(missedEpoch))) return;
     this.#periods.completeUntil(network.epoch);
     await this.#groupCommit.sync();
   }
 
   async #stopTransfers(): Promise<void> {
+    this.#isStopping = true;
     this.#transfer?.stop();
     this.#backfill?.stop();
     await this.#transferring;
+    this.#isStopping = false;
     this.#transfer = undefined;
     this.#backfill = undefined;
   }
@@ -244,6 +261,11 @@ export class RegisterReplica {
     if (request.epoch > epoch) return fail("BEHIND", `this host is still in epoch ${epoch}`);
     if (this.#server === undefined)
       return fail("NOT_A_WRITER", "this host is no writer of the network; ask those that are");
+    if (this.#unsafeEpoch !== undefined)
+      return fail(
+        "NOT_READY",
+        `the committee has shrunk, and this writer is still fetching registers from that of epoch ${this.#unsafeEpoch - 1}; keep those hosts running`,
+      );
     const name = registerName(request);
     const canServe = name === undefined ? this.isReady : this.#canServe(name);
     return canServe
@@ -296,7 +318,8 @@ export class RegisterReplica {
     // misses.
     if (network.epoch < epoch)
       return fail("BEHIND", `this host is still in epoch ${network.epoch}`);
-    if (!period.isReady || (sourceEpoch === network.epoch && !this.isComplete))
+    const isUnsafe = this.#unsafeEpoch !== undefined && sourceEpoch >= this.#unsafeEpoch;
+    if (!period.isReady || isUnsafe || (sourceEpoch === network.epoch && !this.isComplete))
       return fail("NOT_READY", "this host is still fetching registers itself");
     const { group } = network;
     return ok(respondToTransfer(this.#store, request, { group, author, signer: this.#node }));

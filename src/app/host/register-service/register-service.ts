@@ -1,5 +1,3 @@
-import { stat } from "node:fs/promises";
-import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import {
   type Author,
@@ -14,7 +12,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { mayRegister } from "../../../core/mirror/index.ts";
 import { decodeRequest, encodeReading, type RegisterRecord } from "../../../core/register/index.ts";
-import { type LoadedKey, replaceFile, unlessAbsent } from "../../../io/files/index.ts";
+import type { LoadedKey } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { sodiumSigner } from "../../../io/signatures/index.ts";
 import {
@@ -35,8 +33,10 @@ import {
   type RegisterWriterIdentity,
 } from "../register-server/index.ts";
 import type { StorageBackend } from "../store/index.ts";
+import { missingRegistersError } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { FollowedNames } from "./followed-names.ts";
+import { StorePlace } from "./store-place.ts";
 
 /** Most registers in one response. */
 const listedMax = 1000;
@@ -99,26 +99,46 @@ export class RegisterService implements Service {
     deps: RegisterDeps,
     { self, isIntact }: { readonly self: Author | undefined; readonly isIntact: boolean },
   ): Promise<void> {
-    const { network, newest, verifier, keysDirectory, dataDirectory, nodeKey } = deps;
+    const { network, newest, verifier, keysDirectory, nodeKey } = deps;
     // A group that split from another one has registers of its own.
     if (this.#deps !== undefined && this.#deps.network.group !== network.group) await this.#close();
     this.#deps = deps;
     this.#transport = new HttpRegisterTransport(new EpochTrust({ network: newest, verifier }));
     this.#client = new RegisterClient({ way: this.#transport, verifier });
-    const directory = join(dataDirectory, "registers", network.group.slice(0, 16));
-    // The marker is outside that directory. If an operator removes a damaged directory, it shows that there was one.
-    const marker = join(dataDirectory, `registers-${network.group.slice(0, 16)}`);
+    const place = new StorePlace(network.group, deps);
     const isMember = network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
-    const hasMarker = await exists(marker);
-    // With a new store, a sole writer whose volume is absent would deny old values, and lose new ones.
-    const lacksOnlyCopy = network.writers.length === 1 && self !== undefined && !isIntact;
-    if ((!isMember || lacksOnlyCopy) && !hasMarker && !(await exists(directory))) return;
-    this.#host ??= await this.#open(deps, directory);
-    const isLost = !this.#host.isKnown && hasMarker;
+    const hasMarker = await place.hasMarker();
+    if (!isMember && !hasMarker && !(await place.exists())) return;
+    this.#host ??= await this.#open(deps, place.directory);
+    const store = defined(this.#store, "the store is open");
+    const isLost = await place.isLost(store, { isKnown: this.#host.isKnown, isIntact });
+    const adopt = isLost ? await place.supersede() : undefined;
+    if (isLost && isMember && (await this.#lacksOnlyCopy(deps, place, isIntact)))
+      return this.#close();
     const seat =
       self === undefined ? undefined : await loadWriterIdentity(network, self, keysDirectory);
     await this.#host.enter(network, { writer: seat, isIntact: isIntact && !isLost });
-    if (!hasMarker) await replaceFile(marker, "");
+    await adopt?.(store);
+    if (!hasMarker) await place.mark();
+  }
+
+  /**
+   * With a new store, a sole writer would deny old values, and lose new ones when its volume returns. So it serves no
+   * registers until its operator gives them up. Throws STORAGE_DATA_LOST if the other data are there.
+   */
+  async #lacksOnlyCopy(
+    { network, log }: RegisterDeps,
+    place: StorePlace,
+    isIntact: boolean,
+  ): Promise<boolean> {
+    if (network.writers.length > 1 || this.#host?.isKnown || (await place.hasConsent()))
+      return false;
+    const error = missingRegistersError(place.directory);
+    if (await place.hasMarker()) throw error;
+    // The administrators have given them up.
+    if (isIntact && network.parent?.at.refounded !== undefined) return false;
+    log.warn({ epoch: network.epoch, reason: error.message }, "serving no registers in this epoch");
+    return true;
   }
 
   async #open({ verifier, nodeKey }: RegisterDeps, directory: string): Promise<RegisterReplica> {
@@ -246,9 +266,6 @@ export class RegisterService implements Service {
 
 /** Rows of a listing that are built before yielding to the event loop. */
 const rowsPerYield = 128;
-
-const exists = async (path: string): Promise<boolean> =>
-  (await unlessAbsent(path, stat)) !== undefined;
 
 async function loadWriterIdentity(
   { configuration }: Network,

@@ -53,7 +53,7 @@ export {
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
 export { BatchArchive } from "./log/batch-archive.ts";
-export { refuseMissingContent } from "./missing-log.ts";
+export { missingRegistersError, refuseMissingContent } from "./missing-log.ts";
 export {
   localStorageBackend,
   openHostStore,

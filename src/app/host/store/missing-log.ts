@@ -39,12 +39,21 @@ async function refuseMissingRegisters(directory: string): Promise<void> {
   for (const marker of await listIfPresent(directory)) {
     if (!/^registers-[0-9a-f]{16}$/.test(marker)) continue;
     const store = join(directory, marker.replace("-", "/"));
-    if ((await listIfPresent(store)).length === 0)
-      throw new StorageError(
-        "STORAGE_DATA_LOST",
-        `${store} is missing or empty, but this host has kept registers there. Mount or restore that directory; nothing was changed. If it is lost, start without them: mkdir -p ${shellQuote(store)}/lost`,
-      );
+    const names = (await listIfPresent(store)).filter((name) => name !== "lock.mdb");
+    const isEmpty =
+      `${names}` === "data.mdb"
+        ? (await stat(join(store, "data.mdb"))).size === 0
+        : names.length === 0;
+    if (isEmpty) throw missingRegistersError(store);
   }
+}
+
+/** The error for a store of registers that no other host can restore. */
+export function missingRegistersError(store: string): StorageError {
+  return new StorageError(
+    "STORAGE_DATA_LOST",
+    `${store} is missing or empty, but this host has kept registers there. Mount or restore that directory. If it is lost, start without them: mkdir -p ${shellQuote(store)}/lost`,
+  );
 }
 
 /**
