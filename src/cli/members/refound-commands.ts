@@ -1,10 +1,16 @@
 import { rm, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { advanceByAll, type EpochTrust, MarkFile } from "../../app/client/verify/index.ts";
+import {
+  advanceByAll,
+  type EpochTrust,
+  HopFile,
+  MarkFile,
+  MirrorClient,
+} from "../../app/client/verify/index.ts";
 import { call, refoundEndpoint, resumeEpochEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
-import { CodedError } from "../../core/base/index.ts";
+import { CodedError, codeOf } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { CertifiedCheckpoint } from "../../core/crypto/index.ts";
 import { readRefounding } from "../../core/proof/index.ts";
@@ -67,8 +73,17 @@ export function refoundCommand(epoch: Command): void {
 
 /** Forgets the newest state seen by this client, since the network was refounded from an older one. */
 async function accept(options: CommonOptions): Promise<void> {
-  const { network } = await loadNewestTrust(options);
+  const trust = await loadNewestTrust(options);
+  const { network } = trust;
   const { path } = new MarkFile(stateDirectory(options), network.group);
+  const client = new MirrorClient({ trust, servers: selectServers(options, trust) });
+  await client.newestHead().catch((error: unknown) => {
+    if (codeOf(error) !== "VERIFICATION_FAILED") return;
+    throw new CodedError(
+      "VERIFICATION_FAILED",
+      `the servers do not continue epoch ${network.epoch} as this client knows it. If the administrators confirm that they refounded from an earlier epoch, remove ${new HopFile(stateDirectory(options), network.group).path} and run this command again`,
+    );
+  });
   await rm(path, { force: true });
   printLine(`this client now accepts epoch ${network.epoch}, as the administrators refounded it`);
 }

@@ -104,6 +104,14 @@ describe("the destination of a download", () => {
     assert.deepEqual(readTexts(at("home")), home);
   });
 
+  test("a directory with a file of its own name is updated without records", async () => {
+    for (const text of ["old", "new"]) {
+      await publish("own", { "tool/tool": text });
+      await download({ ...open(), target: "own/tool" }, { to: at("own-name") });
+      assert.deepEqual(readTexts(at("own-name")), { tool: text });
+    }
+  });
+
   test("an aborted download keeps the old file, and a pipe is not replaced", async () => {
     await publish("aborted", { large });
     writeTexts(at("aborted"), { large: "old" });

@@ -1,12 +1,13 @@
 // Only a path that the user typed is followed through links. So no download may put a link of a tree at such a path.
 
-import { readlinkSync, statSync } from "node:fs";
+import { readdirSync, readlinkSync, statSync } from "node:fs";
 import { basename, dirname, extname, join, resolve } from "node:path";
+import type { Digest } from "../../../core/base/index.ts";
 import type { Entry, Leaf } from "../../../core/mirror/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import { type CopyOptions, isKnownCopy } from "../copy/index.ts";
 import { ExportError, lstatIfPresent } from "../directory/index.ts";
-import { realPath } from "../local/index.ts";
+import { isScratchName, realPath } from "../local/index.ts";
 import type { VerifiedView } from "../view/index.ts";
 
 /** Where a download goes. */
@@ -43,11 +44,11 @@ function absolutePath(path: string): string {
 }
 
 /** A publisher could replace a file by a directory, whose files would then overwrite those beside the earlier download. */
-export function refuseFormerFile(
-  { name, path, target }: VerifiedView,
+export async function refuseFormerFile(
+  { client, name, path, target }: VerifiedView,
   directory: string,
-  { cacheDirectory }: CopyOptions,
-): void {
+  { cacheDirectory, root }: CopyOptions & { readonly root: Digest },
+): Promise<void> {
   const file = join(directory, name);
   if (
     path === "" ||
@@ -55,6 +56,9 @@ export function refuseFormerFile(
     isKnownCopy(cacheDirectory, directory)
   )
     return;
+  // A copy without records may hold a file of its own name.
+  const names = new Set((await client.list(root)).map((entry) => entry.name));
+  if (readdirSync(directory).every((local) => names.has(local) || isScratchName(local))) return;
   throw new ExportError(
     "UNSAFE_TARGET",
     `${target} is a directory, but ${file} suggests that it was a file; to write its files into ${directory}, move that one away`,

@@ -66,7 +66,7 @@ export async function downloadView(
   const entry = await view.open();
   const place = chooseDestination(view, entry, options.to);
   if (entry.kind === "directory" && basename(place.directory) !== view.name)
-    refuseFormerFile(view, place.directory, options);
+    await refuseFormerFile(view, place.directory, { ...options, root: entry.root });
   const result =
     entry.kind === "directory"
       ? await updateCopy(

@@ -125,6 +125,7 @@ export class Exporter {
     totals.deleted += root.removeExpired(trees, await this.#now(head));
     const added = await this.#forEachTree(trees, (tree) => root.add(tree, totals));
     const rebuild = before === undefined && check === "content";
+    if (rebuild) this.#options.records.requireHook();
     const proofs =
       isNew && !this.#isStuck(added)
         ? await this.#metadata.prepare(client, head, { trees, rebuild })

@@ -46,6 +46,7 @@ export class Ownership {
   readonly provenTrees: readonly string[] | undefined;
   readonly #directory: string;
   readonly #file: string;
+  readonly #headFile: string;
   readonly #proven: Position | undefined;
   #claim: Claim | undefined;
 
@@ -60,7 +61,8 @@ export class Ownership {
         `${this.#file} is damaged, or from a later release; remove it, and name your trees with --tree`,
       );
     this.#claim = claim?.output;
-    const head = readJson(join(directory, metadataName, "head"), headSchema);
+    this.#headFile = join(directory, metadataName, "head");
+    const head = readJson(this.#headFile, headSchema);
     this.provenTrees =
       head && (head.success ? head.output.static.trees.filter(isPlainTreeName) : []);
     this.#proven = head?.success
@@ -82,7 +84,7 @@ export class Ownership {
       if ((now.epoch - before.epoch || now.height - before.height) < 0)
         throw new StaleError(
           "ROLLED_BACK",
-          `the servers show height ${height} of epoch ${now.epoch}, but ${this.#directory} has height ${before.height} of epoch ${before.epoch}; add a current server with --from`,
+          `the servers show height ${height} of epoch ${now.epoch}, but ${this.#directory} has height ${before.height} of epoch ${before.epoch}; add a current server with --from. If a refounding has abandoned that state, remove ${this.#file} and ${this.#headFile}, and name your trees with --tree`,
         );
     }
   }

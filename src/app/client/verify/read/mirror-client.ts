@@ -36,6 +36,7 @@ import {
   type MarkStore,
   MemoryMarkStore,
   pastEpochError,
+  refoundingAfter,
   retryWhileBehind,
   withSeen,
 } from "../trust/high-water.ts";
@@ -271,7 +272,11 @@ export class MirrorClient extends ContentClient {
     // A committee that has ended could have invented the state.
     const isFromPastEpoch = head.logSize < (this.#trust.network.parent?.at.size ?? 0);
     return this.#serialise(async () => {
-      const mark = withSeen(await this.#marks?.read(), head);
+      const stored = await this.#marks?.read();
+      // The heights of a lost history say nothing about those of the new one.
+      if ([stored, stored?.receipt].some((one) => one && refoundingAfter(this.#trust, one)))
+        return root;
+      const mark = withSeen(stored, head);
       const seen = mark.notices;
       if (seen !== undefined && seen.height >= head.height) return seen.root;
       if (root !== undefined && root !== seen?.root && !isFromPastEpoch)

@@ -261,7 +261,7 @@ export async function compareWithMark(
 }
 
 /** Returns an error if the network was refounded from a point before the mark: what followed is lost. */
-function refoundingAfter(trust: Trust, mark: HighWaterMark): StaleError | undefined {
+export function refoundingAfter(trust: Trust, mark: HighWaterMark): StaleError | undefined {
   const { network } = trust;
   const markEpoch = epochOfNote(mark.note, trust);
   const refounded = lineageOf(network).find(({ group, epoch, parent }) => {
