@@ -84,6 +84,7 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   const blocked = heights.flatMap(({ blockedBy }) => blockedBy ?? []);
   const canPublish = writers.length - unreachable.length - blocked.length >= quorum;
   (canPublish ? notes : problems).push(...blocked);
+  problems.push(...missingRegisters(heights, quorum));
   problems.push(...findings.filter((finding) => !isNote(finding)).map(toReason));
   if (unreachable.length <= faults.f + faults.c)
     problems.push(...(await checkpointFindings(trust.network)));
@@ -114,12 +115,24 @@ const missingList = (name: string): Reason => ({
   next: "if no other host has it, restore data/blobs/packs on that host; see: smalti status",
 });
 
+function missingRegisters(writers: readonly WriterStatus[], quorum: number): readonly Reason[] {
+  const serving = writers.filter((one) => one.height !== undefined && !one.lacksRegisters);
+  if (serving.length >= quorum) return [];
+  return writers
+    .filter((one) => one.lacksRegisters)
+    .map(({ name }) => ({
+      why: `${name} serves no registers, and too few other writers do`,
+      next: "mount or restore data/registers on that host; if the committee has just shrunk, start the removed writers",
+    }));
+}
+
 interface WriterStatus {
   readonly name: string;
   /** The height that it serves; `undefined` if it does not respond. */
   readonly height: number | undefined;
   /** Why it cannot follow. */
   readonly blockedBy: Reason | undefined;
+  readonly lacksRegisters: boolean;
 }
 
 function fetchServedHeights({ network }: EpochTrust): Promise<readonly WriterStatus[]> {
@@ -130,7 +143,12 @@ function fetchServedHeights({ network }: EpochTrust): Promise<readonly WriterSta
       );
       const stalled = status?.lacksChangeList === true ? missingList(name) : undefined;
       const blockedBy = status?.isDiskFull === true ? fullDisk(name) : stalled;
-      return { name, height: status?.height, blockedBy };
+      return {
+        name,
+        height: status?.height,
+        blockedBy,
+        lacksRegisters: status?.lacksRegisters === true,
+      };
     }),
   );
 }

@@ -200,7 +200,11 @@ describe("a committee whose members are replaced one by one", () => {
 
   test("a new epoch gives every writer new keys, and erases the old ones", async () => {
     const files = (name: string) => readdir(join(net.host(name).host.home, "config", "keys"));
-    assert.deepEqual((await files("w0")).sort(), ["block.json", "cosign.json", "node.json"]);
+    assert.deepEqual((await files("w0")).filter((file) => file.endsWith(".json")).sort(), [
+      "block.json",
+      "cosign.json",
+      "node.json",
+    ]);
     const startedMs = Date.now();
     assert.match(await net.must("epoch", "end", ...admin()), /decided/);
     await all(1);

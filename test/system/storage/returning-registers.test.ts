@@ -44,3 +44,22 @@ test("a store of registers that returns after another was used is not served", a
   await w1.end();
   assert.match(await net.must("ref", "get", "stable"), /^two/);
 });
+
+test("one start of all writers without their registers does no harm", async (t) => {
+  const net = await startNet({ writers: 3, readers: 0 });
+  t.after(() => net.stop());
+  const hosts = [...net.hosts.values()];
+  const restartAfterMove = async (from: string, to: string): Promise<void> => {
+    await Promise.all(hosts.map((one) => one.end()));
+    for (const { host } of hosts) {
+      await rm(join(host.home, to), { recursive: true, force: true });
+      await rename(join(host.home, from), join(host.home, to));
+    }
+    await Promise.all(hosts.map((one) => one.start()));
+  };
+  await net.must("ref", "set", "stable", "one");
+  await restartAfterMove("data/registers", "away");
+  assert.match((await net.run("check")).stdout, /serves no registers/);
+  await restartAfterMove("away", "data/registers");
+  assert.match(await net.must("ref", "get", "stable"), /^one/);
+});

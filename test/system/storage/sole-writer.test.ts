@@ -59,9 +59,13 @@ describe("a sole writer has no peer to recover from", () => {
     }
     await mkdir(cure, { recursive: true });
     await writer.start();
+    await net.must("ref", "set", "stable", "two");
     await writer.end();
     await rm(registers, { recursive: true });
     await rename(`${data}.registers`, registers);
+    const superseded = await smalti(["start"], { home: writer.host.home, killAfterMs: 20_000 });
+    assert.match(superseded.stderr, /lacks the registers/);
+    await mkdir(cure);
     await writer.start();
     assert.match(await net.must("ref", "get", "stable"), /^one/);
   });

@@ -47,12 +47,16 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     note: diskProblem ?? overdueNote(overdueList) ?? statusNote(epoch, use),
     lacksChangeList: overdueList !== undefined,
     isDiskFull: diskProblem !== undefined,
+    lacksRegisters: lacksRegisters(epoch),
     upstream: reader?.upstream,
     version,
     faults: network.faults,
     protocol: protocolStatus(state),
   };
 }
+
+const lacksRegisters = ({ writer, host }: EpochContext): boolean =>
+  writer !== undefined && host.registers.isMissingWrites;
 
 const overdueNote = (list: string | undefined): string | undefined =>
   list && `waits for the change list ${list}; if no other host has it, restore data/blobs/packs`;

@@ -52,6 +52,7 @@ export class RegisterReplica {
   /** See {@link Periods.firstUnsafeEpoch}. */
   #unsafeEpoch: number | undefined;
   #isStopping = false;
+  #activate: (() => Promise<void>) | undefined;
   #transferring: Promise<void> = Promise.resolve();
   #removing: Promise<void> = Promise.resolve();
 
@@ -88,6 +89,19 @@ export class RegisterReplica {
     return this.#periods.all.at(-1)?.isReady === true;
   }
 
+  /** Whether the host knows that it lacks registers. */
+  get isFetching(): boolean {
+    return this.#periods.all.at(-1)?.isReady === false;
+  }
+
+  /** Whether it cannot serve because it lost its disk, or because the committee has shrunk. */
+  get isMissingWrites(): boolean {
+    const last = this.#periods.all.at(-1);
+    return (
+      this.#unsafeEpoch !== undefined || (last?.isReady === false && last.sourceEpoch >= last.since)
+    );
+  }
+
   /** Whether the host also has the writes that it missed before this epoch. If so, new writers may rely on it. */
   get isComplete(): boolean {
     return this.isReady && this.#periods.completeBefore >= (this.#network?.epoch ?? 0);
@@ -100,20 +114,27 @@ export class RegisterReplica {
 
   /**
    * Enters an epoch, with a `writer` identity if the host is in its committee. The host acknowledges nothing more in
-   * the previous epoch, and that is durable when this resolves. `isIntact`: the disk has lost nothing.
+   * the previous epoch, and that is durable when this resolves. `isIntact`: the disk has lost nothing. `activate` is
+   * awaited before any response to a client, and when the transfer ends.
    */
   async enter(
     network: Network,
     {
       writer,
       isIntact,
-    }: { readonly writer?: RegisterWriterIdentity | undefined; readonly isIntact: boolean },
+      activate,
+    }: {
+      readonly writer?: RegisterWriterIdentity | undefined;
+      readonly isIntact: boolean;
+      readonly activate?: (() => Promise<void>) | undefined;
+    },
   ): Promise<void> {
     this.#server = undefined;
     await this.#stopTransfers();
     await this.#removing;
     if (this.#periods.isRemoving) await this.#remove();
     this.#network = network;
+    this.#activate = activate;
     this.#periods.enter(network, isIntact);
     this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
     await this.#groupCommit.sync();
@@ -149,6 +170,7 @@ export class RegisterReplica {
         wasMember: false,
       });
       if (!(await this.#transfer.run())) return;
+      await this.#activate?.();
       this.#transfer = undefined;
       this.#periods.complete(period);
       await this.#groupCommit.sync();
@@ -270,7 +292,10 @@ export class RegisterReplica {
     const canServe = name === undefined ? this.isReady : this.#canServe(name);
     return canServe
       ? undefined
-      : fail("NOT_READY", "this writer is new and is still fetching registers from the others");
+      : fail(
+          "NOT_READY",
+          "this writer is new or lacks its data/registers, and is still fetching registers from the others",
+        );
   }
 
   #currentRecordId(name: string): Digest | undefined {
@@ -283,6 +308,7 @@ export class RegisterReplica {
     request: RegisterRequest,
     name: string | undefined,
   ): Promise<Result<UnsignedReply>> {
+    if (this.#activate !== undefined) await this.#activate();
     // A request that waited for a change may have outlived its epoch.
     if (server !== this.#server) return epochOver;
     const handled = server.handle(request);

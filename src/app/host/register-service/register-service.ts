@@ -33,8 +33,8 @@ import {
   type RegisterWriterIdentity,
 } from "../register-server/index.ts";
 import type { StorageBackend } from "../store/index.ts";
-import { missingRegistersError } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { enterWithStore, lacksOnlyCopy, stateOfStore } from "./enter-epoch.ts";
 import { FollowedNames } from "./followed-names.ts";
 import { StorePlace } from "./store-place.ts";
 
@@ -86,6 +86,11 @@ export class RegisterService implements Service {
     return this.#host?.isComplete ?? true;
   }
 
+  /** For a writer: whether it cannot serve the registers, although it is not new. */
+  get isMissingWrites(): boolean {
+    return this.#host?.isMissingWrites ?? true;
+  }
+
   /** Progress of the state transfer from earlier writers. */
   get progress(): RegisterTransferProgress | undefined {
     return this.#host?.progress;
@@ -107,38 +112,15 @@ export class RegisterService implements Service {
     this.#client = new RegisterClient({ way: this.#transport, verifier });
     const place = new StorePlace(network.group, deps);
     const isMember = network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
-    const hasMarker = await place.hasMarker();
-    if (!isMember && !hasMarker && !(await place.exists())) return;
+    if (!isMember && !(await place.hasMarker()) && !(await place.exists())) return;
     this.#host ??= await this.#open(deps, place.directory);
-    const store = defined(this.#store, "the store is open");
-    const isLost = await place.isLost(store, { isKnown: this.#host.isKnown, isIntact });
-    const adopt = isLost ? await place.supersede() : undefined;
-    if (isLost && isMember && (await this.#lacksOnlyCopy(deps, place, isIntact)))
-      return this.#close();
-    const seat =
+    const writer =
       self === undefined ? undefined : await loadWriterIdentity(network, self, keysDirectory);
-    await this.#host.enter(network, { writer: seat, isIntact: isIntact && !isLost });
-    await adopt?.(store);
-    if (!hasMarker) await place.mark();
-  }
-
-  /**
-   * With a new store, a sole writer would deny old values, and lose new ones when its volume returns. So it serves no
-   * registers until its operator gives them up. Throws STORAGE_DATA_LOST if the other data are there.
-   */
-  async #lacksOnlyCopy(
-    { network, log }: RegisterDeps,
-    place: StorePlace,
-    isIntact: boolean,
-  ): Promise<boolean> {
-    if (network.writers.length > 1 || this.#host?.isKnown || (await place.hasConsent()))
-      return false;
-    const error = missingRegistersError(place.directory);
-    if (await place.hasMarker()) throw error;
-    // The administrators have given them up.
-    if (isIntact && network.parent?.at.refounded !== undefined) return false;
-    log.warn({ epoch: network.epoch, reason: error.message }, "serving no registers in this epoch");
-    return true;
+    const store = defined(this.#store, "the store is open");
+    const entry = { ...deps, place, store, replica: this.#host, writer, isIntact };
+    const state = await stateOfStore(entry);
+    if (state === "lost" && isMember && (await lacksOnlyCopy(entry))) return this.#close();
+    await enterWithStore(entry, state, (write) => this.#reserve.retryWhileFull(write));
   }
 
   async #open({ verifier, nodeKey }: RegisterDeps, directory: string): Promise<RegisterReplica> {

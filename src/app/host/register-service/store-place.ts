@@ -2,10 +2,13 @@ import { randomUUID } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Digest } from "../../../core/base/index.ts";
+import { equalBytes } from "../../../core/base/index.ts";
 import { removeIfPresent, replaceFile, unlessAbsent } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
 const idKey = "m/id";
+const firstId = new Uint8Array(0);
+const idOf = (store: StateStore): Uint8Array => store.get(idKey) ?? firstId;
 
 const exists = async (path: string): Promise<boolean> =>
   (await unlessAbsent(path, stat)) !== undefined;
@@ -15,9 +18,9 @@ export class StorePlace {
   readonly directory: string;
   /** If the directory is removed or unmounted, this file shows that there was a store. */
   readonly #marker: string;
-  /** After a loss, the id of the new store. It is beside the keys, since any part of the data may return. */
+  /** The id of the current store. It is beside the keys, since any part of the data may return. */
   readonly #idFile: string;
-  /** The operator's consent to begin without the registers. */
+  /** The operator's consent to continue with what this store has. */
   readonly #consent: string;
 
   constructor(
@@ -47,24 +50,25 @@ export class StorePlace {
     return exists(this.#consent);
   }
 
-  /** Whether the store lacks acknowledged writes: it is new but not the first, or another has taken its place. */
-  async isLost(
-    store: StateStore,
-    { isKnown, isIntact }: { readonly isKnown: boolean; readonly isIntact: boolean },
-  ): Promise<boolean> {
-    if (!isKnown && (!isIntact || (await this.hasMarker()))) return true;
-    const id = await unlessAbsent(this.#idFile, (path) => readFile(path));
-    return id !== undefined && !id.equals(store.get(idKey) ?? Buffer.of());
+  /** Whether the host has had a store, even if all its data are absent. */
+  hasId(): Promise<boolean> {
+    return exists(this.#idFile);
   }
 
-  /** Supersedes every store. Returns how to make one current, once that knows that it must fetch. */
-  async supersede(): Promise<(store: StateStore) => Promise<void>> {
-    const id = Buffer.from(`${randomUUID()}\n`);
-    await replaceFile(this.#idFile, id);
-    return async (store) => {
-      store.write([[idKey, id]]);
-      await store.flushed();
-      await removeIfPresent(this.#consent);
-    };
+  /** Whether no other store has responded to clients after this one. */
+  async isCurrent(store: StateStore): Promise<boolean> {
+    const id = await unlessAbsent(this.#idFile, (path) => readFile(path));
+    return equalBytes(id ?? firstId, idOf(store));
   }
+
+  /** Call it before the store responds to a client. Until then, the previous store may return. */
+  async makeCurrent(store: StateStore): Promise<void> {
+    await replaceFile(this.#idFile, idOf(store));
+    await removeIfPresent(this.#consent);
+  }
+}
+
+/** Tells a store that lacks acknowledged writes from the current one. */
+export function renewId(store: StateStore): void {
+  store.write([[idKey, Buffer.from(`${randomUUID()}\n`)]]);
 }

@@ -52,7 +52,7 @@ async function refuseMissingRegisters(directory: string): Promise<void> {
 export function missingRegistersError(store: string): StorageError {
   return new StorageError(
     "STORAGE_DATA_LOST",
-    `${store} is missing or empty, but this host has kept registers there. Mount or restore that directory. If it is lost, start without them: mkdir -p ${shellQuote(store)}/lost`,
+    `${store} lacks the registers that this host last served. Mount or restore that directory. If it is lost, continue with what is there: mkdir -p ${shellQuote(store)}/lost`,
   );
 }
 

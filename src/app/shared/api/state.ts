@@ -67,6 +67,8 @@ export interface HostStatus {
   readonly note: string | undefined;
   /** Set while the host lacks disk space. Releases before 0.4.0 do not report this. */
   readonly isDiskFull?: boolean;
+  /** Set while a writer cannot serve registers after a loss, or after its committee has shrunk. Since 0.4.0. */
+  readonly lacksRegisters?: boolean;
   /** Set while the host has waited for half a minute for a change list that it needs. Also new in 0.4.0. */
   readonly lacksChangeList?: boolean;
   readonly upstream: string | undefined;
@@ -98,6 +100,7 @@ export type StatusSummary = {
     | "dueSize"
     | "isBehind"
     | "isDiskFull"
+    | "lacksRegisters"
     | "lacksChangeList"
     | "isSigning"]: HostStatus[Name] | undefined;
 } & { readonly nodeKey: PublicKey | undefined };
@@ -121,6 +124,7 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
         dueSize,
         isBehind,
         isDiskFull,
+        lacksRegisters,
         lacksChangeList,
         isSigning,
       }) => ({
@@ -133,6 +137,7 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
         dueSize: naturalIn(dueSize),
         isBehind: isBehind === true,
         isDiskFull: isDiskFull === true,
+        lacksRegisters: lacksRegisters === true,
         lacksChangeList: lacksChangeList === true,
         isSigning: typeof isSigning === "boolean" ? isSigning : undefined,
       }),

@@ -1,0 +1,93 @@
+// Only a store that has every write which this host acknowledged may respond (docs/spec/registers.md, rule 8).
+
+import type { Network } from "../../../core/committee/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
+import { StorageError } from "../../../io/ports/index.ts";
+import type { RegisterReplica, RegisterWriterIdentity } from "../register-server/index.ts";
+import { missingRegistersError } from "../store/index.ts";
+import type { Log } from "../telemetry/index.ts";
+import { renewId, type StorePlace } from "./store-place.ts";
+
+/** A store of registers that is about to enter an epoch. */
+interface EpochEntry {
+  readonly network: Network;
+  readonly place: StorePlace;
+  readonly store: StateStore;
+  readonly replica: RegisterReplica;
+  /** `undefined` if the host signs nothing in this epoch, as during a replay. */
+  readonly writer: RegisterWriterIdentity | undefined;
+  /** Whether the host's other data are complete. */
+  readonly isIntact: boolean;
+  readonly log: Log;
+  readonly fatal: (error: unknown) => void;
+}
+
+/** `lost`: it lacks acknowledged writes. `fetching`: it has begun to fetch them. */
+type StoreState = "current" | "lost" | "fetching";
+
+/** Compares a store with what the host knows from outside it. */
+export async function stateOfStore({
+  place,
+  store,
+  replica,
+  isIntact,
+}: EpochEntry): Promise<StoreState> {
+  if (!replica.isKnown && (!isIntact || (await place.hasMarker()) || (await place.hasId())))
+    return "lost";
+  if (await place.isCurrent(store)) return "current";
+  return isIntact && replica.isFetching ? "fetching" : "lost";
+}
+
+/**
+ * A sole writer cannot fetch what it has lost, so it serves no registers until its operator gives them up. Throws
+ * STORAGE_DATA_LOST if the other data are there.
+ */
+export async function lacksOnlyCopy({
+  network,
+  place,
+  writer,
+  isIntact,
+  log,
+}: EpochEntry): Promise<boolean> {
+  if (network.writers.length > 1 || (await place.hasConsent())) return false;
+  if (writer === undefined) return true;
+  const error = missingRegistersError(place.directory);
+  if (isIntact && (await place.hasMarker())) throw error;
+  // The administrators have given them up.
+  if (isIntact && network.parent?.at.refounded !== undefined) return false;
+  log.warn({ epoch: network.epoch, reason: error.message }, "serving no registers in this epoch");
+  return true;
+}
+
+/** Enters the epoch. A store that is not current becomes so before its first response. */
+export async function enterWithStore(
+  { network, place, store, replica, writer, isIntact, log, fatal }: EpochEntry,
+  state: StoreState,
+  retryWhileFull: (write: () => Promise<void>) => Promise<void>,
+): Promise<void> {
+  if (state === "lost") renewId(store);
+  let activation: Promise<void> | undefined;
+  const activate = (): Promise<void> => {
+    activation ??= retryWhileFull(() => place.makeCurrent(store)).catch((error: Error) => {
+      fatal(
+        new StorageError(
+          "STORAGE_WRITE_FAILED",
+          `cannot record the new store of registers; make the keys directory writable: ${error.message}`,
+        ),
+      );
+      throw error;
+    });
+    return activation;
+  };
+  await replica.enter(network, {
+    writer,
+    isIntact: isIntact && state !== "lost",
+    activate: writer !== undefined && state !== "current" ? activate : undefined,
+  });
+  if (!(await place.hasMarker())) await place.mark();
+  if (writer === undefined || state !== "current" || (await place.hasId())) return;
+  // Earlier releases ran with read-only keys.
+  await place
+    .makeCurrent(store)
+    .catch((err: unknown) => log.warn({ err }, "cannot record the store of registers"));
+}
