@@ -122,7 +122,7 @@ function missingRegisters(writers: readonly WriterStatus[], quorum: number): rea
     .filter((one) => one.lacksRegisters)
     .map(({ name }) => ({
       why: `${name} serves no registers, and too few other writers do`,
-      next: "mount or restore data/registers on that host; if the committee has just shrunk, start the removed writers",
+      next: "mount or restore data and data/registers on that host; if the committee has just changed, start the removed writers",
     }));
 }
 

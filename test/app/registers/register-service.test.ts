@@ -186,6 +186,17 @@ describe("the register service of a host", () => {
       assert.deepEqual({ isServing, isComplete: replica.isComplete }, expected);
     });
 
+  test("a store is doubted only until the host's other data are back", async () => {
+    const store = new SimStateStore(() => undefined);
+    for (const isDoubted of [false, true, false]) {
+      const replica = openReplica(store);
+      await replica.enter(net.network, { ...seatIn(net.network), isDoubted });
+      const { ok } = await replica.respond(read());
+      await replica.stop();
+      assert.deepEqual([ok, replica.isMissingWrites], [!isDoubted, isDoubted]);
+    }
+  });
+
   test("a host that left the committee deletes its registers once others have them", async () => {
     const store = new SimStateStore(() => undefined);
     const replica = openReplica(store);

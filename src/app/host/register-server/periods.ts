@@ -80,6 +80,10 @@ export class Periods {
     return this.#state !== undefined;
   }
 
+  get entered(): number {
+    return this.#state?.entered ?? -1;
+  }
+
   get isRemoving(): boolean {
     return this.#state?.isRemoving === true;
   }

@@ -31,6 +31,19 @@ const epochOver = fail("OTHER_EPOCH", "the epoch has ended meanwhile");
 
 type LowPriorityRunner = <T>(work: () => Promise<T>) => Promise<T>;
 
+interface EntryOptions {
+  readonly writer?: RegisterWriterIdentity | undefined;
+  /** False if the store is known to lack acknowledged writes. */
+  readonly isIntact: boolean;
+  /** The host has lost other data, so the store may be old too. It fetches before it serves. */
+  readonly isDoubted?: boolean;
+  /** Awaited before any response to a client, and when the transfer ends. */
+  readonly activate?: (() => Promise<void>) | undefined;
+}
+
+/** How long a new writer may fetch before it reports that, milliseconds. After a refounding it takes half of this. */
+const joiningMs = 60_000;
+
 /** The registers of a host in all epochs. A writer serves them to clients, and later to the writers that succeed it. */
 export class RegisterReplica {
   readonly #store: StateStore;
@@ -52,6 +65,9 @@ export class RegisterReplica {
   /** See {@link Periods.firstUnsafeEpoch}. */
   #unsafeEpoch: number | undefined;
   #isStopping = false;
+  /** The epoch since which the store may be an old copy. It is not stored: the data that confirm the store may return. */
+  #doubtedEpoch: number | undefined;
+  #enteredMs = 0;
   #activate: (() => Promise<void>) | undefined;
   #transferring: Promise<void> = Promise.resolve();
   #removing: Promise<void> = Promise.resolve();
@@ -86,7 +102,7 @@ export class RegisterReplica {
 
   /** Whether the host has everything that was written before it became a writer. */
   get isReady(): boolean {
-    return this.#periods.all.at(-1)?.isReady === true;
+    return this.#doubtedEpoch === undefined && this.#periods.all.at(-1)?.isReady === true;
   }
 
   /** Whether the host knows that it lacks registers. */
@@ -94,12 +110,17 @@ export class RegisterReplica {
     return this.#periods.all.at(-1)?.isReady === false;
   }
 
-  /** Whether it cannot serve because it lost its disk, or because the committee has shrunk. */
+  /** Whether it cannot serve, for another reason than that it has just joined. */
   get isMissingWrites(): boolean {
+    if (this.#mayLackWritesOf(this.#network?.epoch ?? 0)) return true;
     const last = this.#periods.all.at(-1);
-    return (
-      this.#unsafeEpoch !== undefined || (last?.isReady === false && last.sourceEpoch >= last.since)
-    );
+    if (last?.isReady !== false) return false;
+    return last.sourceEpoch >= last.since || this.#nowMs() - this.#enteredMs > joiningMs;
+  }
+
+  /** The last epoch that the store has entered, or -1. */
+  get enteredEpoch(): number {
+    return this.#periods.entered;
   }
 
   /** Whether the host also has the writes that it missed before this epoch. If so, new writers may rely on it. */
@@ -114,20 +135,11 @@ export class RegisterReplica {
 
   /**
    * Enters an epoch, with a `writer` identity if the host is in its committee. The host acknowledges nothing more in
-   * the previous epoch, and that is durable when this resolves. `isIntact`: the disk has lost nothing. `activate` is
-   * awaited before any response to a client, and when the transfer ends.
+   * the previous epoch, and that is durable when this resolves.
    */
   async enter(
     network: Network,
-    {
-      writer,
-      isIntact,
-      activate,
-    }: {
-      readonly writer?: RegisterWriterIdentity | undefined;
-      readonly isIntact: boolean;
-      readonly activate?: (() => Promise<void>) | undefined;
-    },
+    { writer, isIntact, isDoubted = false, activate }: EntryOptions,
   ): Promise<void> {
     this.#server = undefined;
     await this.#stopTransfers();
@@ -135,6 +147,8 @@ export class RegisterReplica {
     if (this.#periods.isRemoving) await this.#remove();
     this.#network = network;
     this.#activate = activate;
+    this.#enteredMs = this.#nowMs();
+    if (isDoubted || (this.#doubtedEpoch ?? 0) > network.epoch) this.#doubtedEpoch = network.epoch;
     this.#periods.enter(network, isIntact);
     this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
     await this.#groupCommit.sync();
@@ -162,6 +176,17 @@ export class RegisterReplica {
       transport: this.#transport,
       nowMs: this.#nowMs,
     };
+    if (this.#doubtedEpoch !== undefined) {
+      this.#transfer = new RegisterTransfer({
+        ...options,
+        sourceEpoch: this.#doubtedEpoch,
+        wasMember: false,
+      });
+      if (!(await this.#transfer.run())) return;
+      await this.#groupCommit.sync();
+      this.#transfer = undefined;
+      this.#doubtedEpoch = undefined;
+    }
     for (const period of this.#periods.all) {
       if (period.isReady) continue;
       this.#transfer = new RegisterTransfer({
@@ -213,6 +238,7 @@ export class RegisterReplica {
   /** Whether a name can be served. During the last transfer, each name is served as soon as it has arrived. */
   #canServe(name: string): boolean {
     if (this.isReady) return true;
+    if (this.#doubtedEpoch !== undefined) return false;
     const isLastOne = this.#periods.all.filter(({ isReady }) => !isReady).length === 1;
     return isLastOne && (this.#transfer?.progress.until ?? "") > registerKeys.after(name);
   }
@@ -344,11 +370,17 @@ export class RegisterReplica {
     // misses.
     if (network.epoch < epoch)
       return fail("BEHIND", `this host is still in epoch ${network.epoch}`);
-    const isUnsafe = this.#unsafeEpoch !== undefined && sourceEpoch >= this.#unsafeEpoch;
+    const isUnsafe = this.#mayLackWritesOf(sourceEpoch);
     if (!period.isReady || isUnsafe || (sourceEpoch === network.epoch && !this.isComplete))
       return fail("NOT_READY", "this host is still fetching registers itself");
     const { group } = network;
     return ok(respondToTransfer(this.#store, request, { group, author, signer: this.#node }));
+  }
+
+  #mayLackWritesOf(epoch: number): boolean {
+    return (
+      this.#doubtedEpoch !== undefined || epoch >= (this.#unsafeEpoch ?? Number.POSITIVE_INFINITY)
+    );
   }
 
   // ── removal ──

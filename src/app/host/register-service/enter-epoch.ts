@@ -18,6 +18,8 @@ interface EpochEntry {
   readonly writer: RegisterWriterIdentity | undefined;
   /** Whether the host's other data are complete. */
   readonly isIntact: boolean;
+  /** Whether the host has just left another epoch, rather than started in this one. */
+  readonly hasAdvanced: boolean;
   readonly log: Log;
   readonly fatal: (error: unknown) => void;
 }
@@ -47,6 +49,7 @@ export async function lacksOnlyCopy({
   place,
   writer,
   isIntact,
+  hasAdvanced,
   log,
 }: EpochEntry): Promise<boolean> {
   if (network.writers.length > 1 || (await place.hasConsent())) return false;
@@ -54,7 +57,7 @@ export async function lacksOnlyCopy({
   const error = missingRegistersError(place.directory);
   if (isIntact && (await place.hasMarker())) throw error;
   // The administrators have given them up.
-  if (isIntact && network.parent?.at.refounded !== undefined) return false;
+  if (isIntact && hasAdvanced && network.parent?.at.refounded !== undefined) return false;
   log.warn({ epoch: network.epoch, reason: error.message }, "serving no registers in this epoch");
   return true;
 }
@@ -81,11 +84,13 @@ export async function enterWithStore(
   };
   await replica.enter(network, {
     writer,
-    isIntact: isIntact && state !== "lost",
+    isIntact: state !== "lost",
+    isDoubted: writer !== undefined && state === "current" && !isIntact,
     activate: writer !== undefined && state !== "current" ? activate : undefined,
   });
   if (!(await place.hasMarker())) await place.mark();
-  if (writer === undefined || state !== "current" || (await place.hasId())) return;
+  if (writer === undefined || state !== "current") return;
+  if ((await place.hasId()) && !(await place.hasConsent())) return;
   // Earlier releases ran with read-only keys.
   await place
     .makeCurrent(store)

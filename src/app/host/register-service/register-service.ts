@@ -107,17 +107,20 @@ export class RegisterService implements Service {
     const { network, newest, verifier, keysDirectory, nodeKey } = deps;
     // A group that split from another one has registers of its own.
     if (this.#deps !== undefined && this.#deps.network.group !== network.group) await this.#close();
+    const hasAdvanced = (this.#deps?.network.epoch ?? network.epoch) < network.epoch;
     this.#deps = deps;
     this.#transport = new HttpRegisterTransport(new EpochTrust({ network: newest, verifier }));
     this.#client = new RegisterClient({ way: this.#transport, verifier });
     const place = new StorePlace(network.group, deps);
     const isMember = network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
-    if (!isMember && !(await place.hasMarker()) && !(await place.exists())) return;
+    if (!isMember && !(await place.isUsed())) return;
     this.#host ??= await this.#open(deps, place.directory);
+    // A replay of earlier epochs must not change the store.
+    if (self === undefined && network.epoch < this.#host.enteredEpoch) return this.#close();
     const writer =
       self === undefined ? undefined : await loadWriterIdentity(network, self, keysDirectory);
     const store = defined(this.#store, "the store is open");
-    const entry = { ...deps, place, store, replica: this.#host, writer, isIntact };
+    const entry = { ...deps, place, store, replica: this.#host, writer, isIntact, hasAdvanced };
     const state = await stateOfStore(entry);
     if (state === "lost" && isMember && (await lacksOnlyCopy(entry))) return this.#close();
     await enterWithStore(entry, state, (write) => this.#reserve.retryWhileFull(write));

@@ -34,8 +34,8 @@ export class StorePlace {
     this.#consent = join(this.directory, "lost");
   }
 
-  exists(): Promise<boolean> {
-    return exists(this.directory);
+  async isUsed(): Promise<boolean> {
+    return (await this.hasMarker()) || exists(this.directory);
   }
 
   hasMarker(): Promise<boolean> {

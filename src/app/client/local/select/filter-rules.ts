@@ -13,7 +13,7 @@ export interface FilterRule {
  */
 export function excludedBy(rules: readonly FilterRule[] = []): PathTest {
   const isValid = (rule: FilterRule): boolean =>
-    /^(in|ex)clude$/.test(rule?.action) && typeof rule.pattern === "string";
+    /^(include|exclude)$/.test(rule?.action) && typeof rule.pattern === "string";
   if (!Array.isArray(rules) || !rules.every(isValid))
     throw new CodedError(
       "USAGE",
