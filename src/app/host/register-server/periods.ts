@@ -18,6 +18,9 @@ export interface WriterPeriod {
   readonly isReady: boolean;
 }
 
+/** Whether the host fetches what it has lost, rather than what was written before it joined. */
+export const isRecovery = ({ since, sourceEpoch }: WriterPeriod): boolean => sourceEpoch >= since;
+
 interface StoredPeriods {
   /** The newest epoch that the host has entered, or -1. */
   readonly entered: number;

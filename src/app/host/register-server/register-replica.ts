@@ -15,7 +15,7 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import type { RegisterTransport } from "../../client/registers/index.ts";
 import { ChangeWaiters } from "./change-waiters.ts";
 import { GroupCommit } from "./group-commit.ts";
-import { Periods } from "./periods.ts";
+import { isRecovery, Periods } from "./periods.ts";
 import { RegisterTransfer, type RegisterTransferProgress } from "./register-transfer.ts";
 
 /** Index and key of a writer in its epoch. */
@@ -115,7 +115,7 @@ export class RegisterReplica {
     if (this.#mayLackWritesOf(this.#network?.epoch ?? 0)) return true;
     const last = this.#periods.all.at(-1);
     if (last?.isReady !== false) return false;
-    return last.sourceEpoch >= last.since || this.#nowMs() - this.#enteredMs > joiningMs;
+    return isRecovery(last) || this.#nowMs() - this.#enteredMs > joiningMs;
   }
 
   /** The last epoch that the store has entered, or -1. */
@@ -180,6 +180,7 @@ export class RegisterReplica {
       this.#transfer = new RegisterTransfer({
         ...options,
         sourceEpoch: this.#doubtedEpoch,
+        isRecovering: true,
         wasMember: false,
       });
       if (!(await this.#transfer.run())) return;
@@ -192,6 +193,7 @@ export class RegisterReplica {
       this.#transfer = new RegisterTransfer({
         ...options,
         sourceEpoch: period.sourceEpoch,
+        isRecovering: isRecovery(period),
         wasMember: false,
       });
       if (!(await this.#transfer.run())) return;

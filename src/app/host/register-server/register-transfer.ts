@@ -55,6 +55,8 @@ export class RegisterTransfer {
     readonly trust: TransferTrust;
     readonly sourceEpoch: number;
     readonly wasMember: boolean;
+    /** This host has lost writes that it acknowledged. */
+    readonly isRecovering?: boolean;
     /** Node key of this host. */
     readonly self: string;
     readonly store: StateStore;
@@ -79,7 +81,8 @@ export class RegisterTransfer {
     // A sole writer that lost its disk has no source.
     const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self).length;
     this.#fetchFrom(committee, Math.min(committee.quorum - Number(wasMember), others));
-    if (sourceEpoch < trust.network.epoch) this.#fetchFromCurrent();
+    if (options.isRecovering && !this.#wasCommitteeLost) this.#recoverFromCurrent(sourceEpoch);
+    else if (sourceEpoch < trust.network.epoch) this.#fetchFromCurrent();
   }
 
   get progress(): RegisterTransferProgress {
@@ -138,6 +141,14 @@ export class RegisterTransfer {
     const scans = others.map(({ index }) => new InventoryScan(context, Number(index)));
     this.#sources.push({ needed, scans });
     for (const scan of scans) void scan.run();
+  }
+
+  /** Unless a writer has joined, members do not fetch what they missed. So only a quorum of them has every write. */
+  #recoverFromCurrent(sourceEpoch: number): void {
+    const { network } = this.#trust;
+    const others = network.writers.filter(({ nodeKey }) => nodeKey !== this.#self).length;
+    if (sourceEpoch < network.epoch && others > 0)
+      this.#fetchFrom(network, Math.min(network.quorum, others));
   }
 
   /**

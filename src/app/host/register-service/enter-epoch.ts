@@ -18,7 +18,7 @@ interface EpochEntry {
   readonly writer: RegisterWriterIdentity | undefined;
   /** Whether the host's other data are complete. */
   readonly isIntact: boolean;
-  /** Whether the host has just left another epoch, rather than started in this one. */
+  /** Whether this process has been a writer in an earlier epoch. */
   readonly hasAdvanced: boolean;
   readonly log: Log;
   readonly fatal: (error: unknown) => void;
@@ -33,11 +33,13 @@ export async function stateOfStore({
   store,
   replica,
   isIntact,
+  hasAdvanced,
 }: EpochEntry): Promise<StoreState> {
   if (!replica.isKnown && (!isIntact || (await place.hasMarker()) || (await place.hasId())))
     return "lost";
   if (await place.isCurrent(store)) return "current";
-  return isIntact && replica.isFetching ? "fetching" : "lost";
+  // Before this start, another store may have acknowledged more.
+  return isIntact && hasAdvanced && replica.isFetching ? "fetching" : "lost";
 }
 
 /**

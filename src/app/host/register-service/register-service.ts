@@ -67,6 +67,8 @@ export class RegisterService implements Service {
   readonly #reserve: Reserve;
   readonly #lowPriority = new YieldingQueue();
   #deps: RegisterDeps | undefined;
+  /** The first epoch in which this process was a writer. */
+  #writerEpoch = Number.POSITIVE_INFINITY;
   #store: StateStore | undefined;
   #host: RegisterReplica | undefined;
   #transport: HttpRegisterTransport | undefined;
@@ -107,7 +109,8 @@ export class RegisterService implements Service {
     const { network, newest, verifier, keysDirectory, nodeKey } = deps;
     // A group that split from another one has registers of its own.
     if (this.#deps !== undefined && this.#deps.network.group !== network.group) await this.#close();
-    const hasAdvanced = (this.#deps?.network.epoch ?? network.epoch) < network.epoch;
+    const hasAdvanced = this.#writerEpoch < network.epoch;
+    if (self !== undefined) this.#writerEpoch = Math.min(this.#writerEpoch, network.epoch);
     this.#deps = deps;
     this.#transport = new HttpRegisterTransport(new EpochTrust({ network: newest, verifier }));
     this.#client = new RegisterClient({ way: this.#transport, verifier });
