@@ -149,7 +149,7 @@ describe("a waiting period", () => {
     const files = await type(...exportView, "find www");
     assert.match(files, /demo_2\.0/);
     assert.match(files, /thing-1\.0/);
-    assert.doesNotMatch(files, /thing-2\.0|[._]smalti/);
+    assert.doesNotMatch(files, /thing-2\.0|[._]smalti(?!-export)/);
     await put(at("ordinary/.smalti/head"), "{}");
     await failureOf(net.run(...exportArguments(net, at("ordinary"), "@-7d")), 2, /proofs/);
     await net.must(...exportArguments(net, at("www"), `${host}/@-7d/`));
