@@ -130,7 +130,7 @@ patch(calls, "open", (call) => async (...args) => {
   const path = resolve(String(args[0]));
   isCounting ||= new RegExp(from ?? "").test(basename(path));
   const before = bytesOf(path);
-  const isNew = before.length === 0 && !durable.has(path);
+  const isNew = !existsSync(path) && !durable.has(path);
   const handle = (await call(...args)) as FileHandle;
   pathOf.set(handle, path);
   pathOfFd.set(handle.fd, path);
@@ -140,7 +140,8 @@ patch(calls, "open", (call) => async (...args) => {
     durable.set(path, { content: before, isNamed: !isNew, mode: stat.mode & 0o777 });
   return handle;
 });
-const syncCalls = fs as unknown as Record<"writevSync" | "fdatasyncSync", SyncCall>;
+const syncCalls = fs as unknown as Record<"writevSync" | "fdatasyncSync" | "renameSync", SyncCall>;
+syncCalls.renameSync = countedSync(syncCalls.renameSync, () => undefined);
 syncCalls.writevSync = countedSync(syncCalls.writevSync, halfSync);
 syncCalls.fdatasyncSync = countedSync(syncedSync(syncCalls.fdatasyncSync), () => undefined);
 syncBuiltinESMExports();

@@ -52,6 +52,9 @@ describe("kill -9 at durable steps, on real files", () => {
       const [writer, reader] = [net.host("w0"), net.host("r0")];
       const host = role === "writer" ? writer : reader;
       appender.isOver = false;
+      t.after(() => {
+        appender.isOver = true;
+      });
       const before = appender.acked.size;
       const running = appender.run(writer);
       let died = 0;
@@ -82,7 +85,7 @@ describe("kill -9 at durable steps, on real files", () => {
     await net.must("publish", source, "tree");
     const target = join(net.directory, "target");
     let died = 0;
-    for (const step of isLong ? [1, 2, 3, 4, 6, 9, 14, 20, 29] : [1, 3, 6, 14, 20]) {
+    for (const step of isLong ? [1, 2, 3, 4, 6, 9, 14, 20, 29] : [1, 3, 6, 4, 5, 14]) {
       const mode = modes[step % modes.length] ?? "before";
       const [env = "", ...vars] = dyingAt(step, mode);
       const args = [
