@@ -116,6 +116,24 @@ describe("whatever happens, each path holds its old or its new content", () => {
       }),
   };
 
+  test("a replacement that fails at any operation keeps the old file", async () => {
+    const top = at("replaced");
+    const strike = (): never => {
+      throw Object.assign(new Error("injected"), { code: "EIO" });
+    };
+    for (let n = 0, isDone = false; !isDone; n++) {
+      writeTexts(top, { "copy/a": "old", made: "new" });
+      const directory = new LocalDirectory(`${top}/copy`, { clears: "anything" });
+      isDone = await atOperation({ top, n, strike }, async () =>
+        directory.moveIn(`${top}/made`, "a"),
+      ).then(
+        () => true,
+        (error) => (error.message === "injected" ? false : Promise.reject(error)),
+      );
+      assert.deepEqual(readTexts(`${top}/copy`), { a: isDone ? "new" : "old" });
+    }
+  });
+
   for (const [name, run] of Object.entries(commands))
     test(name, async () => {
       const random = new Prng(1);
