@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { checkpointFindings } from "../../src/cli/diagnostics/checkpoint-findings.ts";
+import { checkpointFindings } from "../../src/app/client/health/checkpoint-findings.ts";
 import { JsonServers } from "../support/http/json-servers.ts";
 
 const servers = new JsonServers();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { overrides } from "../../src/app/client/health/rule-faults.ts";
 import { buildSigningRule } from "../../src/cli/threshold-keys/key-rules.ts";
-import { overrides } from "../../src/cli/threshold-keys/rule-faults.ts";
 import { defined } from "../../src/core/base/index.ts";
 import { readRule } from "../../src/core/mirror/index.ts";
 

@@ -1,4 +1,19 @@
 import type { Command } from "commander";
+import type { Explanation, Reason } from "../../app/client/health/index.ts";
+import {
+  certifiedRules,
+  compareCausally,
+  describeRefusedRelease,
+  embargoProblems,
+  embargoText,
+  explainUpdate,
+  fetchOutcome,
+  fetchStableReports,
+  fetchTimeline,
+  isDone,
+  isStillEncrypted,
+  unusableKeys,
+} from "../../app/client/health/index.ts";
 import { listEmbargoes } from "../../app/client/publish/index.ts";
 import { HttpRegisterTransport, RegisterClient } from "../../app/client/registers/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
@@ -11,12 +26,6 @@ import { pc } from "../lib/colours.ts";
 import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { fetchEpochReport, loadNewestTrust } from "../members/change.ts";
-import { certifiedRules, unusableKeys } from "../threshold-keys/signing-obstacles.ts";
-import { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causality.ts";
-import { describeRefusedRelease } from "./lost-releases.ts";
-import { embargoText, isStillEncrypted } from "./secret-findings.ts";
-import { embargoProblems } from "./stuck-releases.ts";
-import { type Explanation, explainUpdate, fetchStableReports, type Reason } from "./waiting.ts";
 
 /** `smalti why`: explains what an update, a change, a tree or a register is waiting for. */
 export function whyCommand(program: Command): void {

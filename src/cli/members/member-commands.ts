@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Command } from "commander";
 import * as v from "valibot";
+import { secretFindings } from "../../app/client/health/index.ts";
 import type { EpochReport } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
@@ -13,7 +14,6 @@ import {
 } from "../../core/committee/index.ts";
 import { type FaultBudget, quorumOf } from "../../core/consensus/index.ts";
 import { commitRule, dag, mayStall, parseDagParameters } from "../../core/dag/index.ts";
-import { secretFindings } from "../diagnostics/secret-findings.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import {
   type CommonOptions,

@@ -1,18 +1,19 @@
-import { keepsTooFewHolders } from "../../app/host/committee/index.ts";
-import { type EpochConfiguration, epochOf } from "../../core/committee/index.ts";
-import { thresholdKeyHolders } from "../../core/mirror/index.ts";
-import {
-  embargoRemedy,
-  embargoText,
-  isStillEncrypted,
-  keyRemedy,
-} from "../diagnostics/secret-findings.ts";
+import type { ReportSources } from "../../app/client/health/index.ts";
 import {
   confirmedRow,
+  embargoRemedy,
+  embargoText,
   fetchEmbargoReports,
   fetchKeyReports,
-  type ReportSources,
-} from "../diagnostics/secret-reports.ts";
+  isStillEncrypted,
+  keyRemedy,
+} from "../../app/client/health/index.ts";
+import {
+  type EpochConfiguration,
+  epochOf,
+  keepsTooFewHolders,
+} from "../../core/committee/index.ts";
+import { thresholdKeyHolders } from "../../core/mirror/index.ts";
 
 /** Lists the threshold keys and embargoes that a refounding with these members would lose, each with its remedy. */
 export async function secretsLostWith(

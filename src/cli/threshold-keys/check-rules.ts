@@ -1,10 +1,9 @@
+import { findObstacle, overrides } from "../../app/client/health/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type KeyRule, signingRules, writeRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, openClient } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import { patternText } from "./key-rules.ts";
-import { overrides } from "./rule-faults.ts";
-import { findObstacle } from "./rule-survey.ts";
 import type { PolicyKey } from "./threshold-keys.ts";
 
 const ruleText = ({ rule }: KeyRule): string => patternText(writeRule(rule));

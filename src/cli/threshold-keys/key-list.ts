@@ -1,12 +1,12 @@
-import { firstEpochOf } from "../../core/committee/index.ts";
-import { noRule } from "../../core/mirror/index.ts";
+import type { ReportSources, SecretFinding } from "../../app/client/health/index.ts";
 import {
   embargoFindings,
+  fetchKeyReports,
   keyFindings,
   keyRemedy,
-  type SecretFinding,
-} from "../diagnostics/secret-findings.ts";
-import { fetchKeyReports, type ReportSources } from "../diagnostics/secret-reports.ts";
+} from "../../app/client/health/index.ts";
+import { firstEpochOf } from "../../core/committee/index.ts";
+import { noRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "../members/change.ts";

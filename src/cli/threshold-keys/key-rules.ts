@@ -1,3 +1,4 @@
+import { ruleFault } from "../../app/client/health/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import {
@@ -8,7 +9,6 @@ import {
   signatureForms,
   writeRule,
 } from "../../core/mirror/index.ts";
-import { ruleFault } from "./rule-faults.ts";
 
 /** The options of `smalti key sign` that become part of a signing rule. */
 export interface SigningTerms {

@@ -1,40 +1,11 @@
 import { readFile } from "node:fs/promises";
+import { certifiedRules, unusableKeys } from "../../app/client/health/index.ts";
 import type { LocalLeaf } from "../../app/client/local/index.ts";
-import { certifiedPolicy, fetchProtocol, type Plan } from "../../app/client/publish/index.ts";
+import { fetchProtocol, type Plan } from "../../app/client/publish/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { whyUnsignable } from "../../app/shared/signatures/index.ts";
-import { isCovered, type KeyRule, signingRules } from "../../core/mirror/index.ts";
-import { keyFindings, type SecretFinding } from "../diagnostics/secret-findings.ts";
+import { isCovered } from "../../core/mirror/index.ts";
 import { printStderr } from "../lib/output.ts";
-
-/** A key that cannot sign at present, and the tree whose files it must sign. */
-export interface UnusableKey extends SecretFinding {
-  readonly tree: string;
-}
-
-/** The signing rules of the certified policy. */
-export async function certifiedRules(
-  trust: EpochTrust,
-  servers: readonly string[],
-): Promise<readonly KeyRule[]> {
-  return signingRules((await certifiedPolicy(trust, servers)) ?? { publishers: [] });
-}
-
-/** The keys of these rules that are lost, or that the current writers have no shares of. */
-export async function unusableKeys(
-  rules: readonly KeyRule[],
-  { network }: EpochTrust,
-  servers: readonly string[],
-): Promise<readonly UnusableKey[]> {
-  if (rules.length === 0) return [];
-  const findings = await keyFindings({ network, servers });
-  return findings
-    .filter(({ kind }) => kind === "lost" || kind === "not-received")
-    .flatMap((finding) => {
-      const trees = rules.flatMap(({ name, rule }) => (name === finding.subject ? rule.tree : []));
-      return [...new Set(trees)].map((tree) => ({ ...finding, tree }));
-    });
-}
 
 interface Release {
   readonly trust: EpochTrust;

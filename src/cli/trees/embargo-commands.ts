@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { embargoProblems } from "../../app/client/health/index.ts";
 import {
   fetchReceipt,
   liftEmbargo,
@@ -8,7 +9,6 @@ import {
 import type { ListedEmbargo } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { releasedTreeName } from "../../core/mirror/index.ts";
-import { embargoProblems } from "../diagnostics/stuck-releases.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import {
   type CommonOptions,

@@ -47,10 +47,8 @@ async function fetchReasons(
   { tree, publisher }: AwaitedUpdate,
 ): Promise<readonly string[]> {
   // Loaded late, because most updates never wait this long.
-  const { explainUpdate: aboutUpdate, fetchStableReports: settledReports } = await import(
-    "../diagnostics/waiting.ts"
-  );
-  const waiting = await settledReports(trust);
+  const { explainUpdate, fetchStableReports } = await import("../../app/client/health/index.ts");
+  const waiting = await fetchStableReports(trust);
   if (!waiting.isSettled) return [];
   const own = waiting.updates.filter(
     (update) => releasedTreeName(update.tree) === tree && update.publisher === publisher,
@@ -61,7 +59,7 @@ async function fetchReasons(
   if (waiting.writers.size - unreachable.length < waiting.needed)
     return [`no response from ${unreachable.join(", ")}; ${waiting.needed} writers are needed`];
   return own.flatMap((update) =>
-    aboutUpdate(update, waiting).reasons.map(({ why, next }) =>
+    explainUpdate(update, waiting).reasons.map(({ why, next }) =>
       next === undefined ? why : `${why}; ${next}`,
     ),
   );

@@ -39,6 +39,7 @@ export {
   supportsThresholdKeys,
 } from "./genesis.ts";
 export { independenceFaults } from "./independence.ts";
+export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
 export {
   addressFault,
   isJoinRequestSigned,

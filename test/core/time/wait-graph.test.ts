@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { collectUntilStable } from "../../../src/cli/diagnostics/collect-until-stable.ts";
+import { collectUntilStable } from "../../../src/app/client/health/collect-until-stable.ts";
 import { Prng } from "../../../src/core/base/index.ts";
 import { findDeadlocked, type WaitNode } from "../../../src/core/time/index.ts";
 import { whenAll } from "../../support/scope.ts";

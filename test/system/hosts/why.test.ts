@@ -3,14 +3,14 @@ import { randomBytes } from "node:crypto";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import type { Timeline } from "../../../src/app/shared/api/index.ts";
-import type { CausalRelation } from "../../../src/cli/diagnostics/causality.ts";
+import type { CausalRelation } from "../../../src/app/client/health/causality.ts";
 import {
   confirmedUpdates,
   explainUpdate,
   findWaitResolver,
   type PendingReports,
-} from "../../../src/cli/diagnostics/waiting.ts";
+} from "../../../src/app/client/health/waiting.ts";
+import type { Timeline } from "../../../src/app/shared/api/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";

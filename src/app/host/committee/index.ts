@@ -27,7 +27,7 @@ export { epochRoutes } from "./epoch-routes.ts";
 export { SplitReachedError, storeHops } from "./hops.ts";
 export { Joining } from "./joining.ts";
 export { areSharingsCertified, eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
-export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
+
 export { MembershipService } from "./membership-service.ts";
 export { MessageRelay, type RelayChannel } from "./message-relay.ts";
 export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";

@@ -1,5 +1,6 @@
 import { hasRule, type PublicKey, readBigEndian } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import { isKeyLost } from "../../../core/committee/index.ts";
 import { readNote } from "../../../core/crypto/index.ts";
 import {
   decodeSeal,
@@ -16,7 +17,7 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import { readMirrorState } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import { eraseOldKeys, loadBlockKeys } from "./epoch-keys.ts";
-import { isKeyLost } from "./lost-key.ts";
+
 import { eraseLeftovers, eraseShare, loadSavedShares, saveShare } from "./saved-shares.ts";
 
 /** Decides when a host erases the keys and shares of earlier epochs. */

@@ -1,4 +1,5 @@
-import { type EpochTrust, requestAny } from "../../app/client/verify/index.ts";
+import { CodedError } from "../../../core/base/index.ts";
+import { findDeadlocked, type WaitNode } from "../../../core/time/index.ts";
 import {
   type ClaimedWaitingUpdate,
   call,
@@ -6,16 +7,11 @@ import {
   statusEndpoint,
   type UnsignedReport,
   waitingEndpoint,
-} from "../../app/shared/api/index.ts";
-import { CodedError } from "../../core/base/index.ts";
-import { findDeadlocked, type WaitNode } from "../../core/time/index.ts";
-import {
-  certifiedRules,
-  type UnusableKey,
-  unusableKeys,
-} from "../threshold-keys/signing-obstacles.ts";
+} from "../../shared/api/index.ts";
+import { type EpochTrust, requestAny } from "../verify/index.ts";
 import { collectUntilStable } from "./collect-until-stable.ts";
 import { embargoRemedy } from "./secret-findings.ts";
+import { certifiedRules, type UnusableKey, unusableKeys } from "./unusable-keys.ts";
 
 /** Why something is pending, and the next step that resolves it. */
 export interface Reason {

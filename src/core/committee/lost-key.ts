@@ -1,5 +1,6 @@
-import type { PublicKey } from "../../../core/base/index.ts";
-import { epochOf, type Network, refoundingsOf } from "../../../core/committee/index.ts";
+import type { PublicKey } from "../base/index.ts";
+import type { Network } from "./genesis.ts";
+import { epochOf, refoundingsOf } from "./genesis.ts";
 
 /** The writers that have shares of a key: those of one epoch, of which `holders.needs` must take part. */
 interface Shareholders {

@@ -1,6 +1,6 @@
-import { type EpochTrust, fetchSkips } from "../../app/client/verify/index.ts";
-import { messageKinds } from "../../core/mirror/index.ts";
-import type { ProvenSkip } from "../../core/proof/index.ts";
+import { messageKinds } from "../../../core/mirror/index.ts";
+import type { ProvenSkip } from "../../../core/proof/index.ts";
+import { type EpochTrust, fetchSkips } from "../verify/index.ts";
 import type { Reason } from "./waiting.ts";
 
 /** A skip stays in the log forever. It counts as a problem for this long, and as a note afterwards. Milliseconds. */

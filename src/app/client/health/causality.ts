@@ -1,15 +1,6 @@
-import type { EpochTrust } from "../../app/client/verify/index.ts";
-import {
-  call,
-  commitsEndpoint,
-  type Timeline,
-  timelineEndpoint,
-  updateStatusEndpoint,
-} from "../../app/shared/api/index.ts";
-import type { JsonObject } from "../../app/shared/http/index.ts";
-import { CodedError, type Digest, limits } from "../../core/base/index.ts";
-import { read } from "../../core/codec/index.ts";
-import { lineageOf, type Network } from "../../core/committee/index.ts";
+import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
+import { read } from "../../../core/codec/index.ts";
+import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import {
   type CommitHeaders,
   commitHeadersShape,
@@ -17,9 +8,18 @@ import {
   dagConfigOf,
   refKey,
   verifySignedHeader,
-} from "../../core/dag/index.ts";
-import { type CausalEvent, chainBetween, vectorClocks } from "../../core/time/index.ts";
-import { confirmedResponse } from "../lib/confirmed-response.ts";
+} from "../../../core/dag/index.ts";
+import { type CausalEvent, chainBetween, vectorClocks } from "../../../core/time/index.ts";
+import {
+  call,
+  commitsEndpoint,
+  type Timeline,
+  timelineEndpoint,
+  updateStatusEndpoint,
+} from "../../shared/api/index.ts";
+import type { JsonObject } from "../../shared/http/index.ts";
+import type { EpochTrust } from "../verify/index.ts";
+import { confirmedResponse } from "./confirmed-response.ts";
 
 /** Requests the timeline of an update from the writers. Throws NO_QUORUM. */
 export function fetchTimeline(id: Digest, network: Network): Promise<Timeline> {

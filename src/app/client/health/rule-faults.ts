@@ -1,4 +1,4 @@
-import { limits } from "../../core/base/index.ts";
+import { limits } from "../../../core/base/index.ts";
 import {
   areExclusive,
   isCovered,
@@ -7,7 +7,7 @@ import {
   type SigningRule,
   signatureFilePaths,
   writeRule,
-} from "../../core/mirror/index.ts";
+} from "../../../core/mirror/index.ts";
 
 /** Names of files that are never text. */
 const binaryName = /\.(iso|img|tar|t?gz|bz2|xz|zst|zip|deb|rpm|apk|whl|jar|exe|dmg)$/;

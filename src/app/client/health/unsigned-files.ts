@@ -1,4 +1,4 @@
-import type { UnsignedReport } from "../../app/shared/api/index.ts";
+import type { UnsignedReport } from "../../shared/api/index.ts";
 import type { PendingReports, Reason } from "./waiting.ts";
 
 /** Names the trees in which at least `enough` writers could not sign a published file, or renew its signature. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { call, statusEndpoint } from "../../app/shared/api/index.ts";
-import type { Network } from "../../core/committee/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import { call, statusEndpoint } from "../../shared/api/index.ts";
 import type { Reason } from "./waiting.ts";
 
 /** How long a due checkpoint may take to be certified, and the poll interval, milliseconds. */

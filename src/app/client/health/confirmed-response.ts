@@ -1,6 +1,6 @@
-import { fanOut, OrderedSelector } from "../../app/shared/http/index.ts";
-import { CodedError } from "../../core/base/index.ts";
-import type { Network } from "../../core/committee/index.ts";
+import { CodedError } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import { fanOut, OrderedSelector } from "../../shared/http/index.ts";
 
 /** Sends a request to all writers, and returns the first response that `f + 1` of them agree on. Throws NO_QUORUM. */
 export async function confirmedResponse<T>(

@@ -1,5 +1,3 @@
-import { requestQuorum } from "../../app/client/verify/index.ts";
-import { call, convictionsEndpoint, evidenceEndpoint } from "../../app/shared/api/index.ts";
 import {
   type EvidenceContext,
   evidenceId,
@@ -8,9 +6,11 @@ import {
   mayFrame,
   type Verdict,
   wrongVerdict,
-} from "../../core/accountability/index.ts";
-import { CodedError, isDigest, limits } from "../../core/base/index.ts";
-import { lineageOf, type Network } from "../../core/committee/index.ts";
+} from "../../../core/accountability/index.ts";
+import { CodedError, isDigest, limits } from "../../../core/base/index.ts";
+import { lineageOf, type Network } from "../../../core/committee/index.ts";
+import { call, convictionsEndpoint, evidenceEndpoint } from "../../shared/api/index.ts";
+import { requestQuorum } from "../verify/index.ts";
 import type { Reason } from "./waiting.ts";
 
 /** Time in which a server must respond, milliseconds. */

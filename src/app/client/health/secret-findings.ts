@@ -1,10 +1,9 @@
-import { certifiedPolicy } from "../../app/client/publish/index.ts";
-import type { EpochTrust } from "../../app/client/verify/index.ts";
-import { isKeyLost } from "../../app/host/committee/index.ts";
-import type { EmbargoHealth, KeyHealth } from "../../app/shared/api/index.ts";
-import type { PublicKey } from "../../core/base/index.ts";
-import { epochOf, lineageOf, type Network } from "../../core/committee/index.ts";
-import { formatClash, releasedTreeName, thresholdKeyHolders } from "../../core/mirror/index.ts";
+import type { PublicKey } from "../../../core/base/index.ts";
+import { epochOf, isKeyLost, lineageOf, type Network } from "../../../core/committee/index.ts";
+import { formatClash, releasedTreeName, thresholdKeyHolders } from "../../../core/mirror/index.ts";
+import type { EmbargoHealth, KeyHealth } from "../../shared/api/index.ts";
+import { certifiedPolicy } from "../publish/index.ts";
+import type { EpochTrust } from "../verify/index.ts";
 import {
   confirmedRow,
   fetchEmbargoReports,

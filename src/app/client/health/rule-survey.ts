@@ -1,12 +1,12 @@
-import { fetchDescents, type MirrorClient } from "../../app/client/verify/index.ts";
-import { type Digest, limits } from "../../core/base/index.ts";
+import { type Digest, limits } from "../../../core/base/index.ts";
 import {
   type Entry,
   isCovered,
   type KeyRule,
   type SigningRule,
   signatureLinks,
-} from "../../core/mirror/index.ts";
+} from "../../../core/mirror/index.ts";
+import { fetchDescents, type MirrorClient } from "../verify/index.ts";
 import { isTextFormat } from "./rule-faults.ts";
 
 /** Directories that are listed for one component of a pattern, and the entries that each may have. */

@@ -1,5 +1,5 @@
-import type { EpochTrust } from "../../app/client/verify/index.ts";
-import type { ListedEmbargo } from "../../app/shared/api/index.ts";
+import type { ListedEmbargo } from "../../shared/api/index.ts";
+import type { EpochTrust } from "../verify/index.ts";
 import { embargoFindings, embargoText } from "./secret-findings.ts";
 import { fetchStableReports, findObstacles, isStuck, type Reason } from "./waiting.ts";
 

@@ -1,7 +1,7 @@
-import { fetchReceipt } from "../../app/client/publish/index.ts";
-import { requestQuorum } from "../../app/client/verify/index.ts";
-import { call, refusedReleaseEndpoint } from "../../app/shared/api/index.ts";
-import type { Trust } from "../../core/proof/index.ts";
+import type { Trust } from "../../../core/proof/index.ts";
+import { call, refusedReleaseEndpoint } from "../../shared/api/index.ts";
+import { fetchReceipt } from "../publish/index.ts";
+import { requestQuorum } from "../verify/index.ts";
 
 /** Describes the newest embargoed release of a tree, if a receipt proves that it was refused. */
 export async function describeRefusedRelease(

@@ -1,4 +1,4 @@
-import { requestQuorum } from "../../app/client/verify/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
 import {
   call,
   type EmbargoHealth,
@@ -7,8 +7,8 @@ import {
   type KeyHealth,
   keyHealthEndpoint,
   type NoParams,
-} from "../../app/shared/api/index.ts";
-import type { Network } from "../../core/committee/index.ts";
+} from "../../shared/api/index.ts";
+import { requestQuorum } from "../verify/index.ts";
 
 /** What the servers report about one threshold key or embargo. None of it is verified. */
 export interface ServerReports<Row> {

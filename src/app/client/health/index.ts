@@ -1,0 +1,27 @@
+/**
+ * Finds out what is wrong with a network, and what cures it: its writers, pending updates, keys, embargoes and signing
+ * rules. Start with `check-network.ts`; `waiting.ts` explains one pending update.
+ */
+
+export { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causality.ts";
+export type { NetworkReport } from "./check-network.ts";
+export { checkNetwork } from "./check-network.ts";
+export { describeRefusedRelease } from "./lost-releases.ts";
+export { overrides, ruleFault } from "./rule-faults.ts";
+export { findObstacle } from "./rule-survey.ts";
+export type { SecretFinding } from "./secret-findings.ts";
+export {
+  embargoFindings,
+  embargoRemedy,
+  embargoText,
+  isStillEncrypted,
+  keyFindings,
+  keyRemedy,
+  secretFindings,
+} from "./secret-findings.ts";
+export type { ReportSources } from "./secret-reports.ts";
+export { confirmedRow, fetchEmbargoReports, fetchKeyReports } from "./secret-reports.ts";
+export { embargoProblems } from "./stuck-releases.ts";
+export { certifiedRules, unusableKeys } from "./unusable-keys.ts";
+export type { Explanation, Reason } from "./waiting.ts";
+export { explainUpdate, fetchStableReports } from "./waiting.ts";
