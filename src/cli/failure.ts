@@ -1,7 +1,7 @@
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isLocalIoError } from "../app/client/verify/index.ts";
-import { shellQuote } from "../core/base/index.ts";
+import { codeOf, messageOf, shellQuote } from "../core/base/index.ts";
 import { pc } from "./lib/colours.ts";
 import { homeDirectory, saveEvidence } from "./lib/context.ts";
 import { exitCodeOf, printStderr } from "./lib/output.ts";
@@ -40,9 +40,9 @@ function hintFor(error: unknown): string | undefined {
 
 /** Prints why a command failed, and saves the proofs that the error carries. Returns the exit code. */
 export async function reportFailure(error: unknown): Promise<number> {
-  const { code } = error as { code?: unknown };
-  const message = error instanceof Error ? error.message : String(error);
-  const suffix = typeof code === "string" ? pc.dim(` [${code}]`) : "";
+  const code = codeOf(error);
+  const message = messageOf(error);
+  const suffix = code === "" ? "" : pc.dim(` [${code}]`);
   printStderr(`${pc.red("smalti:")} ${message}${suffix}`);
   const hint = hintFor(error);
   if (hint !== undefined) printStderr(hint);

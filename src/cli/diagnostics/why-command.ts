@@ -20,7 +20,7 @@ import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { splitTarget } from "../../app/client/view/index.ts";
 import type { Timeline } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError, isDigest } from "../../core/base/index.ts";
+import { CodedError, hasCode, isDigest, messageOf } from "../../core/base/index.ts";
 import { releasedTreeName } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
@@ -238,8 +238,10 @@ async function explainRegister(name: string, trust: EpochTrust): Promise<Explana
         : `was written ${record.at.n} times, last by ${record.at.client.slice(0, 16)}`;
     return { what: `${name} ${summary}; a quorum responds`, reasons: [] };
   } catch (error) {
-    if ((error as { code?: unknown }).code !== "NO_QUORUM") throw error;
-    const [, ...writers] = (error as Error).message.split("\n").map((line) => line.trim());
+    if (!hasCode(error, "NO_QUORUM")) throw error;
+    const [, ...writers] = messageOf(error)
+      .split("\n")
+      .map((line) => line.trim());
     const reasons = writers.map((why) => ({ why }));
     return { what: `${name} cannot be read: too few writers respond`, reasons };
   }

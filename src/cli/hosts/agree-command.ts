@@ -9,7 +9,7 @@ import {
   parseJoinRequest,
 } from "../../app/shared/genesis/index.ts";
 import { type SignedValue, valueBytesMax } from "../../core/agreement/index.ts";
-import { CodedError, protocolVersions, toBase64 } from "../../core/base/index.ts";
+import { CodedError, messageOf, protocolVersions, toBase64 } from "../../core/base/index.ts";
 import {
   addressFault,
   isJoinRequestSigned,
@@ -168,7 +168,7 @@ function parseEntry(
     const fault = addressFault(member) ?? memberFault(member);
     return fault === undefined ? member : `has an invalid address: ${fault}`;
   } catch (error) {
-    return `sent no valid entry: ${error instanceof Error ? error.message : String(error)}`;
+    return `sent no valid entry: ${messageOf(error)}`;
   }
 }
 

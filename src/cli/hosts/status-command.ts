@@ -10,6 +10,7 @@ import {
   readProtocolStatus,
   statusReportEndpoint,
 } from "../../app/shared/api/index.ts";
+import { messageOf } from "../../core/base/index.ts";
 import type { FaultBudget } from "../../core/consensus/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
@@ -194,7 +195,7 @@ async function statusRow(server: string): Promise<StatusRow> {
     if (isMalformed(error))
       return { server, status: undefined, error: "the response is not a host status" };
     const { cause } = error as { cause?: { code?: string } };
-    return { server, status: undefined, error: cause?.code ?? (error as Error).message };
+    return { server, status: undefined, error: cause?.code ?? messageOf(error) };
   }
 }
 

@@ -1,3 +1,5 @@
+import { codeOf } from "../../core/base/index.ts";
+
 /** Exit codes of the process. They are stable (docs/reference/cli.md). */
 export const exitCodes = {
   ok: 0,
@@ -53,8 +55,7 @@ const byCode: Readonly<Record<string, number>> = {
 
 /** Returns the exit code for an error, by the error's stable code. */
 export function exitCodeOf(error: unknown): number {
-  const { code } = error as { code?: unknown };
-  if (typeof code !== "string") return exitCodes.error;
+  const code = codeOf(error);
   if (/^(STORAGE_|IDENTITY_IN_USE)/.test(code)) return exitCodes.storage;
   if (/^(CONFIG_|GENESIS_|RULE_|KEY_|NOT_IN_GENESIS|ROLE_MISMATCH|USAGE)/.test(code))
     return exitCodes.usage;

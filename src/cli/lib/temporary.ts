@@ -2,7 +2,7 @@ import { rmSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { CodedError } from "../../core/base/index.ts";
+import { CodedError, hasCode } from "../../core/base/index.ts";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
@@ -20,7 +20,7 @@ export async function withTemporaryDirectory<T>(
   try {
     return await work(directory);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
+    if (!hasCode(error, "ENOSPC")) throw error;
     throw new CodedError(
       "STORAGE_WRITE_FAILED",
       `${tmpdir()} has no space left for ${purpose}; set TMPDIR to a directory on another disk`,

@@ -10,7 +10,7 @@ import {
 } from "../../app/client/verify/index.ts";
 import { call, refoundEndpoint, resumeEpochEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
-import { CodedError, codeOf } from "../../core/base/index.ts";
+import { CodedError, hasCode } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { CertifiedCheckpoint } from "../../core/crypto/index.ts";
 import { readRefounding } from "../../core/proof/index.ts";
@@ -78,7 +78,7 @@ async function accept(options: CommonOptions): Promise<void> {
   const { path } = new MarkFile(stateDirectory(options), network.group);
   const client = new MirrorClient({ trust, servers: selectServers(options, trust) });
   await client.newestHead().catch((error: unknown) => {
-    if (codeOf(error) !== "VERIFICATION_FAILED") return;
+    if (!hasCode(error, "VERIFICATION_FAILED")) return;
     throw new CodedError(
       "VERIFICATION_FAILED",
       `the servers do not continue epoch ${network.epoch} as this client knows it. If the administrators confirm that they refounded from an earlier epoch, remove ${new HopFile(stateDirectory(options), network.group).path} and run this command again`,

@@ -1,4 +1,4 @@
-import { CodedError, fromBase64, limits, toBase64 } from "../../core/base/index.ts";
+import { CodedError, codeOf, fromBase64, limits, toBase64 } from "../../core/base/index.ts";
 import { changeText, supportersOf, type Upgrade } from "../../core/committee/index.ts";
 import { readChange, type SignedChange } from "../../core/mirror/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
@@ -73,7 +73,6 @@ function extractWire(text: string): Uint8Array {
 function fileError(what: string, advice: string): (error: unknown) => never {
   return (error) => {
     if (error instanceof CodedError) throw error;
-    const { code = "unknown error" } = error as NodeJS.ErrnoException;
-    throw new CodedError("USAGE", `${what} (${code}); ${advice}`);
+    throw new CodedError("USAGE", `${what} (${codeOf(error) || "unknown error"}); ${advice}`);
   };
 }

@@ -40,6 +40,7 @@ import {
   type Digest,
   isDigest,
   limits,
+  messageOf,
   type PublicKey,
 } from "../../core/base/index.ts";
 import { signPardon } from "../../core/mirror/index.ts";
@@ -160,9 +161,7 @@ async function firstResponse<T>(
     error.status < 500 &&
     error.code !== "NOT_A_WRITER";
   const refusal = [...errors.values()].find(isRefusal);
-  const reasons = [...errors.values()].map((error) =>
-    error instanceof Error ? error.message : String(error),
-  );
+  const reasons = [...errors.values()].map((error) => messageOf(error));
   // A single refusal may be dishonest, so it counts only if no other server succeeds.
   if (refusal !== undefined) throw refusal;
   throw coded("NO_SERVER", `no server responds\n  ${reasons.join("\n  ")}`);
@@ -386,7 +385,7 @@ async function readProof(file: string): Promise<Uint8Array> {
   try {
     return new Uint8Array(await readFile(file));
   } catch (error) {
-    throw coded("NOT_FOUND", `cannot read ${file}: ${(error as Error).message}`);
+    throw coded("NOT_FOUND", `cannot read ${file}: ${messageOf(error)}`);
   }
 }
 

@@ -8,7 +8,7 @@ import { OperatorChoices } from "../../app/host/takedown/index.ts";
 import { applyTakedownsEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { Digest } from "../../core/base/index.ts";
-import { CodedError } from "../../core/base/index.ts";
+import { CodedError, hasCode } from "../../core/base/index.ts";
 import { isInForce } from "../../core/mirror/index.ts";
 import { lockDirectory, unlessAbsent } from "../../io/files/index.ts";
 import { callAdminPort } from "../lib/admin-port.ts";
@@ -101,8 +101,7 @@ async function notifyHost(options: CommonOptions): Promise<boolean> {
     await callAdminPort(options, applyTakedownsEndpoint, { timeoutMs });
     return true;
   } catch (error) {
-    const { code } = error as { code?: unknown };
-    if (code !== "ECONNREFUSED" && code !== "OTHER_HOST") throw error;
+    if (!hasCode(error, "ECONNREFUSED", "OTHER_HOST")) throw error;
     if (!(await isInUse(options))) return false;
     throw new CodedError(
       "IDENTITY_IN_USE",

@@ -4,6 +4,7 @@ import { closeSync, openSync, readSync } from "node:fs";
 import { type Command, Option } from "commander";
 import { excludedBy, type FilterRule, textLines, warnOnce } from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { codeOf } from "../../core/base/index.ts";
 import { sha256Text } from "../../core/crypto/index.ts";
 import { printStderr } from "../lib/output.ts";
 
@@ -109,7 +110,7 @@ function readInto(buffer: Buffer, file: string): number {
       read = readSync(descriptor, buffer.subarray(length));
     return length;
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
+    const code = codeOf(error);
     throw new ConfigError(
       "USAGE",
       `--exclude-from: cannot read ${file} (${code}); check its path and permissions`,

@@ -6,7 +6,7 @@ import { scanFile } from "../../app/client/local/index.ts";
 import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint, type LocationHint } from "../../app/shared/api/index.ts";
-import { CodedError, type Digest, isDigest, shellQuote } from "../../core/base/index.ts";
+import { CodedError, codeOf, type Digest, isDigest, shellQuote } from "../../core/base/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
 import { printBuilders } from "../builders/builder-names.ts";
 import { fetchFileBuilders } from "../builders/file-builders.ts";
@@ -60,7 +60,7 @@ async function resolveDigest(file: string): Promise<Digest> {
   const typed = file.toLowerCase().replace(/^sha256[:-]/, "");
   if (isDigest(typed)) return typed;
   const stats = await stat(file).catch((error: unknown) => {
-    const { code } = error as NodeJS.ErrnoException;
+    const code = codeOf(error);
     throw new CodedError(
       "USAGE",
       `cannot read ${file} (${code}); pass a file, or its SHA-256 digest`,

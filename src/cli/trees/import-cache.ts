@@ -1,5 +1,6 @@
 import { access, constants, mkdir } from "node:fs/promises";
 import { join } from "node:path";
+import { codeOf } from "../../core/base/index.ts";
 import { type CommonOptions, homeDirectory } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
@@ -16,7 +17,7 @@ export async function withImportCache(
     await access(cache, constants.W_OK);
   } catch (error) {
     printStderr(
-      `smalti: cannot write ${cache} (${(error as NodeJS.ErrnoException).code}), so fetched files are not kept for the next import; choose a directory with --cache`,
+      `smalti: cannot write ${cache} (${codeOf(error)}), so fetched files are not kept for the next import; choose a directory with --cache`,
     );
     return withTemporaryDirectory("the fetched files", work);
   }

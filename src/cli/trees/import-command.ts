@@ -19,7 +19,7 @@ import {
   sourceKinds,
   withoutLogin,
 } from "../../app/shared/import/index.ts";
-import { bytesText, limits } from "../../core/base/index.ts";
+import { bytesText, limits, messageOf } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
@@ -135,9 +135,7 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
     throw new ConfigError("USAGE", "--every takes a duration of at least 1s");
   for (;;) {
     // The source or the network may recover: report the error and try again after the interval.
-    await run().catch((error: unknown) =>
-      printStderr(`smalti: ${error instanceof Error ? error.message : String(error)}`),
-    );
+    await run().catch((error: unknown) => printStderr(`smalti: ${messageOf(error)}`));
     for (const ms of splitDelay(every * 1000)) await sleep(ms);
   }
 }

@@ -8,7 +8,7 @@ import { AccessLog } from "../../app/host/gateway/index.ts";
 import { openLight } from "../../app/host/light/index.ts";
 import { lightStatusRoute, urlAt } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { codeOf } from "../../core/base/index.ts";
+import { hasCode } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
@@ -77,7 +77,7 @@ async function findLinked(link: string, flags: LightFlags): Promise<LinkedMirror
   } catch (error) {
     const isDown =
       flags.cache !== undefined &&
-      (error instanceof NoHonestServerError || codeOf(error) === "ROLLED_BACK");
+      (error instanceof NoHonestServerError || hasCode(error, "ROLLED_BACK"));
     if (!isDown && !(error instanceof AbsentError)) throw error;
     const linked = await trustLink(parseLink(link), flags);
     // The list of trees may be younger than the waiting period.

@@ -35,7 +35,7 @@ export {
   utf8,
 } from "./bytes.ts";
 export { bytesText } from "./bytes-text.ts";
-export { CodedError, codeOf } from "./coded-error.ts";
+export { CodedError, codeOf, hasCode, messageOf } from "./coded-error.ts";
 export { flagDays } from "./flag-days.ts";
 export { invisibleCharacter } from "./invisible-character.ts";
 export { KeyedRateLimiter } from "./keyed-rate-limiter.ts";

@@ -1,5 +1,6 @@
 import { rm } from "node:fs/promises";
 import { basename, dirname } from "node:path";
+import { hasCode } from "../../core/base/index.ts";
 import type { FileSystem } from "../ports/index.ts";
 import { nodeFiles } from "./durable.ts";
 
@@ -7,7 +8,7 @@ type Lister = Pick<FileSystem, "readdir">;
 
 /** Returns `undefined` for ENOENT, and rethrows any other error. Use {@link unlessAbsent} if a mistake costs data. */
 export function ignoreAbsent(error: unknown): undefined {
-  if ((error as NodeJS.ErrnoException | undefined)?.code !== "ENOENT") throw error;
+  if (!hasCode(error, "ENOENT")) throw error;
 }
 
 /**

@@ -1,5 +1,6 @@
 import { constants } from "node:fs";
 import { dirname } from "node:path";
+import { messageOf } from "../../core/base/index.ts";
 import {
   encode,
   exactBytes,
@@ -156,7 +157,7 @@ export class GuardFile {
       await writeFully(this.#handle, [slot], (this.#sequence % 2) * slotBytes);
       await this.#handle.datasync();
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = messageOf(error);
       this.#failure = new StorageError(
         "STORAGE_GUARD_FAILED",
         `cannot write ${this.#path}: ${reason}`,

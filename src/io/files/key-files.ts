@@ -3,8 +3,10 @@ import { constants } from "node:fs";
 import { type FileHandle, mkdir, open, readFile, unlink } from "node:fs/promises";
 import { dirname } from "node:path";
 import {
+  codeOf,
   decodeTextFile,
   fromHex,
+  hasCode,
   isPublicKey,
   type PublicKey,
   shellQuote,
@@ -102,7 +104,7 @@ async function openExclusively(path: string): Promise<FileHandle> {
   try {
     return await open(path, flags, 0o600);
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "EEXIST") {
+    if (hasCode(error, "EEXIST")) {
       throw new StorageError(
         "KEY_EXISTS",
         `${path} exists, and keys are never overwritten; choose another file or home`,
@@ -135,7 +137,7 @@ async function readPrivateFile(path: string): Promise<Uint8Array> {
   try {
     handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
   } catch (error) {
-    const code = error instanceof Error && "code" in error ? error.code : "";
+    const code = codeOf(error);
     if (code === "ELOOP")
       throw new StorageError(
         "KEY_UNSAFE",

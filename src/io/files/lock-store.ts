@@ -1,4 +1,5 @@
 import type { PublicKey } from "../../core/base/index.ts";
+import { messageOf } from "../../core/base/index.ts";
 import { StorageError } from "../ports/index.ts";
 import { type DirectoryLock, lockDirectory } from "./directory-lock.ts";
 import { lockIdentity } from "./identity-lock.ts";
@@ -20,7 +21,7 @@ export async function lockStore(dataDirectory: string, nodeKey: PublicKey): Prom
   } catch (error) {
     await identity.release();
     if (error instanceof StorageError) throw error;
-    const message = `cannot open ${dataDirectory}: ${(error as Error).message}; mount or repair the disk, or correct its permissions, and start again`;
+    const message = `cannot open ${dataDirectory}: ${messageOf(error)}; mount or repair the disk, or correct its permissions, and start again`;
     throw new StorageError("STORAGE_OPEN_FAILED", message, { cause: error });
   }
 }

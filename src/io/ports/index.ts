@@ -6,6 +6,7 @@
  */
 
 import type { Digest } from "../../core/base/index.ts";
+import { CodedError } from "../../core/base/index.ts";
 import type { Splice } from "./splice.ts";
 
 export {
@@ -322,13 +323,12 @@ export interface BlobErasure {
 }
 
 /** A blob is damaged or missing. A damaged one has become a suspect. */
-export class BlobError extends Error {
+export class BlobError extends CodedError {
   override readonly name = "BlobError";
-  readonly code: "BLOB_CORRUPT" | "BLOB_MISSING";
+  declare readonly code: "BLOB_CORRUPT" | "BLOB_MISSING";
   readonly digest: Digest;
   constructor(code: "BLOB_CORRUPT" | "BLOB_MISSING", digest: Digest, message: string) {
-    super(message);
-    this.code = code;
+    super(code, message);
     this.digest = digest;
   }
 }
@@ -349,11 +349,11 @@ export interface Bucket {
 }
 
 /** A bucket was unreachable, or rejected a request. This does not imply that any file in it is missing or damaged. */
-export class BucketError extends Error {
+export class BucketError extends CodedError {
   override readonly name = "BucketError";
-  readonly code = "BUCKET_FAILED";
+  declare readonly code: "BUCKET_FAILED";
   constructor(where: string, reason: string, cause?: unknown) {
-    super(`${where}: ${reason}`, { cause });
+    super("BUCKET_FAILED", `${where}: ${reason}`, { cause });
   }
 }
 
@@ -384,13 +384,8 @@ export const rebuildWarning =
  * A disk failure that the operator must fix. The host stops signing permanently. For `code`, see
  * docs/reference/errors.md.
  */
-export class StorageError extends Error {
+export class StorageError extends CodedError {
   override readonly name = "StorageError";
-  readonly code: string;
-  constructor(code: string, message: string, options?: { cause?: unknown }) {
-    super(message, options);
-    this.code = code;
-  }
 }
 
 /** Content does not fit on the disk. Nothing is damaged, and the host goes on. */

@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Backoff, bytesText } from "../../core/base/index.ts";
+import { Backoff, bytesText, messageOf } from "../../core/base/index.ts";
 import { diskSpace, unlessAbsent } from "../files/index.ts";
 import { type BlobsReport, BucketError, DiskFullError, type StateStore } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
@@ -234,7 +234,7 @@ export class ColdFiles {
         this.#lastError = undefined;
         backoff.reset();
       } catch (error) {
-        const reason = error instanceof Error ? error.message : String(error);
+        const reason = messageOf(error);
         if (this.#lastError === undefined) this.#onError(reason);
         this.#lastError = reason;
       }
@@ -293,7 +293,7 @@ export class ColdFiles {
         await this.#deleteObject(name);
       }
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = messageOf(error);
       this.#hasDeletions = true;
       this.#deleteError = `removed files are still in the bucket: ${reason}`;
       if (previousError === undefined) this.#onError(this.#deleteError);

@@ -1,10 +1,4 @@
-import {
-  bigEndian,
-  CodedError,
-  type Digest,
-  isDigest,
-  readBigEndian,
-} from "../../core/base/index.ts";
+import { bigEndian, type Digest, hasCode, isDigest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import { BlobError, type BlobStore, type StateStore, StorageError } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
@@ -107,7 +101,7 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
     const flush = (): Promise<void> =>
       this.#store.putSmall(batch).catch((error: unknown) => {
-        if (!(error instanceof CodedError) || error.code !== "TAKEN_DOWN") throw error;
+        if (!hasCode(error, "TAKEN_DOWN")) throw error;
       });
     for await (const bytes of blobs) {
       const digest = sha256(bytes);

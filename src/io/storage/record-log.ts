@@ -1,6 +1,6 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
-import { assert, limits } from "../../core/base/index.ts";
+import { assert, limits, messageOf } from "../../core/base/index.ts";
 import { isOutOfSpace, nodeFiles, writeFully } from "../files/index.ts";
 import {
   DiskFullError,
@@ -203,7 +203,7 @@ export class FileRecordLog implements RecordLog {
       if (error instanceof DiskFullError) throw error;
       this.#failure = new StorageError(
         "STORAGE_WRITE_FAILED",
-        `cannot write ${last.path}: ${errorMessage(error)}`,
+        `cannot write ${last.path}: ${messageOf(error)}`,
         {
           cause: error,
         },
@@ -401,8 +401,4 @@ async function* scanSegment(
 
 function ignoreOutOfSpace(error: unknown): void {
   if (!isOutOfSpace(error)) throw error;
-}
-
-function errorMessage(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

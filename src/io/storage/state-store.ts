@@ -3,7 +3,7 @@ import { access, mkdir } from "node:fs/promises";
 import { constants } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Overlay } from "../../core/base/index.ts";
+import { hasCode, messageOf, Overlay } from "../../core/base/index.ts";
 import { diskSpace, ignoreAbsent, PinnedPath, syncDirectory } from "../files/index.ts";
 import {
   DiskFullError,
@@ -53,7 +53,7 @@ async function requireAccess(directory: string): Promise<void> {
         ignoreAbsent,
       );
   } catch (cause) {
-    const message = `cannot open the state store ${directory}: ${(cause as Error).message}; mount or repair the disk, or correct its permissions, and start again`;
+    const message = `cannot open the state store ${directory}: ${messageOf(cause)}; mount or repair the disk, or correct its permissions, and start again`;
     throw new StorageError("STORAGE_OPEN_FAILED", message, { cause });
   }
 }
@@ -62,7 +62,7 @@ function openDatabase(directory: string, options: StateStoreOptions): LmdbStateS
   try {
     return new LmdbStateStore(directory, new StateDatabase(directory), options);
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     throw new StorageError(
       "STORAGE_STATE_CORRUPT",
       `cannot open the state store ${directory}: ${reason}`,
@@ -235,10 +235,9 @@ export class LmdbStateStore implements StateStore {
   }
 
   #recordFailure(error: unknown): StorageError {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     // A merge of runs reads, and may find damage. An error from the worker thread keeps its code, but not its class.
-    const isDamage =
-      error instanceof Error && "code" in error && error.code === "STORAGE_STATE_CORRUPT";
+    const isDamage = hasCode(error, "STORAGE_STATE_CORRUPT");
     this.#failure = new StorageError(
       isDamage ? "STORAGE_STATE_CORRUPT" : "STORAGE_WRITE_FAILED",
       `cannot write ${this.#directory}: ${reason}`,

@@ -4,6 +4,7 @@
  * `find-file.ts` proves which file the path names, and `transfer.ts` copies it from the mirrors to `staging.ts`. The
  * browser's download starts only after the whole file has matched its digest.
  */
+import { messageOf } from "../../core/base/index.ts";
 import { hasEd25519 } from "./ed25519.ts";
 import { findFile } from "./find-file.ts";
 import { readSettings } from "./settings.ts";
@@ -29,7 +30,7 @@ async function download(link: HTMLAnchorElement): Promise<void> {
     Object.assign(document.createElement("a"), { href, download: name }).click();
     showResult(link, "verified", [`Verified. SHA-256: ${file.digest}`, ...faults].join("\n"));
   } catch (error) {
-    if (!signal.aborted) showResult(link, "failed", `Not saved: ${(error as Error).message}`);
+    if (!signal.aborted) showResult(link, "failed", `Not saved: ${messageOf(error)}`);
   }
 }
 

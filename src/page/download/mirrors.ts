@@ -5,7 +5,7 @@ import {
   type VerifiedLookup,
 } from "../../app/client/browser/index.ts";
 import { metadataNames } from "../../app/shared/static-layout/index.ts";
-import { CodedError, limits } from "../../core/base/index.ts";
+import { CodedError, limits, messageOf } from "../../core/base/index.ts";
 import { runCheck } from "./ed25519.ts";
 import { fetchText } from "./requests.ts";
 import type { Settings } from "./settings.ts";
@@ -53,9 +53,7 @@ async function fetchNetwork(url: string, identity: string): Promise<Network> {
 /** Describes the failure of a mirror for the user. */
 export function faultText(url: string, error: unknown): string {
   const reason =
-    error instanceof TypeError
-      ? "is unreachable, or sends no CORS headers"
-      : (error as Error).message;
+    error instanceof TypeError ? "is unreachable, or sends no CORS headers" : messageOf(error);
   return `${url}: ${reason.slice(0, reasonLengthMax)}`;
 }
 

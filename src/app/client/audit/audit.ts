@@ -1,4 +1,5 @@
 import type { Digest } from "../../../core/base/index.ts";
+import { messageOf } from "../../../core/base/index.ts";
 import { isTreeName, type Leaf } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import { AbsentError, checkReceipt, MirrorClient, NoticeBoard, poolOf } from "../verify/index.ts";
@@ -125,7 +126,7 @@ async function fetchMirrorHead(direct: MirrorClient): Promise<{
     const trees = claimed.filter((name) => typeof name === "string").filter(isTreeName);
     return trees.length > 0 ? { head, trees } : { head: undefined, problem: "it exports no tree" };
   } catch (error) {
-    return { head: undefined, problem: error instanceof Error ? error.message : String(error) };
+    return { head: undefined, problem: messageOf(error) };
   }
 }
 
@@ -158,7 +159,7 @@ async function auditFile(
     return {
       path,
       outcome: "no answer",
-      detail: error instanceof Error ? error.message : String(error),
+      detail: messageOf(error),
       evidence: undefined,
     };
   }

@@ -1,6 +1,6 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Digest, defined, limits } from "../../../core/base/index.ts";
+import { CodedError, codeOf, type Digest, defined, limits } from "../../../core/base/index.ts";
 import { segmentOf } from "../../../core/consensus/index.ts";
 import { type Signer, sha256, sha256Bytes } from "../../../core/crypto/index.ts";
 import { messageKinds, numbersPerMs, signAppend } from "../../../core/mirror/index.ts";
@@ -179,7 +179,7 @@ export class Appender {
     } catch (error) {
       this.#pipeline?.remove(batches);
       // A retry can never succeed with a sequence number that has other messages, or that the hosts have forgotten.
-      const { code } = error as CodedError;
+      const code = codeOf(error);
       const rest = batches.slice(positions.length);
       if (code === "SEQUENCE_USED") defined(rest[0], "the batch that failed").sequence = undefined;
       // With their old numbers, the later batches would each fail once more, or stay before the first one.

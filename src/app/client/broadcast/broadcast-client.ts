@@ -19,7 +19,7 @@ import {
   tailRoute,
   urlAt,
 } from "../../shared/api/index.ts";
-import { linkedAbort, readFrames, ServerError } from "../../shared/http/index.ts";
+import { hasLocalCode, linkedAbort, readFrames, ServerError } from "../../shared/http/index.ts";
 import { requestAny } from "../verify/index.ts";
 
 /** One message of the total order. */
@@ -132,8 +132,7 @@ export async function* tailMessages(
   }
 }
 
-const isIdleTimeout = (error: unknown): boolean =>
-  error instanceof CodedError && error.code === "SILENT";
+const isIdleTimeout = (error: unknown): boolean => hasLocalCode(error, "SILENT");
 
 function* messagesIn({ segments }: TailFrame): Generator<Uint8Array> {
   for (const segment of segments) yield* messagesOf(segment);

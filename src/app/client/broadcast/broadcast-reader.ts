@@ -3,7 +3,7 @@ import { epochOf, type Network } from "../../../core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../../core/consensus/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { BroadcastSubscriber, type DeliveredMessages } from "../../../core/replica/index.ts";
-import { linkedAbort } from "../../shared/http/index.ts";
+import { hasLocalCode, linkedAbort } from "../../shared/http/index.ts";
 import {
   EpochTrust,
   ForkError,
@@ -325,7 +325,7 @@ export class BroadcastReader {
 }
 
 function isHistoryGone(error: unknown): boolean {
-  return error instanceof CodedError && error.code === "HISTORY_GONE";
+  return hasLocalCode(error, "HISTORY_GONE");
 }
 
 function batchesIn(result: BatchPollResult): readonly AcceptedBatch[] {

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError } from "../../../core/base/index.ts";
 import type { AcceptedBatch } from "../../../core/consensus/index.ts";
 import type { SkipLeaf } from "../../../core/mirror/index.ts";
 import type { BroadcastSubscriber, DeliveredMessages } from "../../../core/replica/index.ts";
+import { hasLocalCode } from "../../shared/http/index.ts";
 import { type EpochTrust, fetchSkips, type ServerPool } from "../verify/index.ts";
 
 /** How often, and at what interval, a reader checks whether the network skipped a batch part that failed locally. */
@@ -49,7 +49,7 @@ export class ReaderSkips {
       try {
         return subscriber.accept(batch, [...(this.#byCommit.get(batch.index)?.values() ?? [])]);
       } catch (error) {
-        const isUnconfirmed = error instanceof CodedError && error.code === "EXECUTION_FAILED";
+        const isUnconfirmed = hasLocalCode(error, "EXECUTION_FAILED");
         if (!isUnconfirmed || attempt === confirmation.attempts) throw error;
       }
       if (attempt > 0) await sleep(confirmation.intervalMs, undefined, { signal });

@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { codeOf, type Digest, isDigest, shellQuote } from "../../../core/base/index.ts";
+import { type Digest, hasCode, isDigest, shellQuote } from "../../../core/base/index.ts";
 import { directoriesAbove, realPath, scratchName } from "../local/index.ts";
 import { ExportError } from "./export-error.ts";
 import {
@@ -87,7 +87,7 @@ async function tryLockScratch(scratch: string): Promise<FileLock | undefined> {
   try {
     mkdirSync(scratch, { mode: 0o700 });
   } catch (error) {
-    if (codeOf(error) !== "EEXIST") throw error;
+    if (!hasCode(error, "EEXIST")) throw error;
     const stat = lstatIfPresent(scratch);
     if (stat === undefined) return undefined;
     // Its owner could exchange a file after it was verified.

@@ -17,7 +17,7 @@ import {
   unlinkSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { codeOf, limits } from "../../../core/base/index.ts";
+import { hasCode, limits } from "../../../core/base/index.ts";
 import { directoriesAbove, scratchName } from "../local/index.ts";
 import { ExportError } from "./export-error.ts";
 
@@ -89,7 +89,7 @@ export class LocalDirectory {
       renameSync(source, this.pathOf(path));
       return stat;
     } catch (error) {
-      if (codeOf(error) !== "EXDEV") throw error;
+      if (!hasCode(error, "EXDEV")) throw error;
     }
     // The name repeats in the next run, which thus removes what a crash leaves.
     const beside = join(dirname(path), scratchName(`${basename(dirname(source))}/${path}`));

@@ -1,10 +1,10 @@
+import { CodedError, codeOf } from "../../../core/base/index.ts";
+
 /** A local directory cannot be published. The message names the path and the reason. */
-export class LocalTreeError extends Error {
+export class LocalTreeError extends CodedError {
   override readonly name = "LocalTreeError";
-  readonly code: string;
   constructor(message: string, code = "BAD_LOCAL_TREE") {
-    super(message);
-    this.code = code;
+    super(code, message);
   }
 }
 
@@ -18,7 +18,7 @@ export function fileChangedError(file: string): LocalTreeError {
 
 /** Turns a system error into one that names the local file. */
 export function toLocalTreeError(file: string, error: unknown): unknown {
-  const { code } = error as NodeJS.ErrnoException;
+  const code = codeOf(error);
   if (code === "ENOENT" || code === "ENOTDIR") return fileChangedError(file);
   if (code === "EACCES" || code === "EPERM")
     return new LocalTreeError(

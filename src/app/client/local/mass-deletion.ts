@@ -1,11 +1,5 @@
 import { CodedError } from "../../../core/base/index.ts";
 
-/** The update would delete so much of a tree that an empty or unmounted source is the likelier cause. */
-class TooManyDeletionsError extends Error {
-  override readonly name = "TooManyDeletionsError";
-  readonly code = "TOO_MANY_DELETIONS";
-}
-
 /** The share of the files that one run may delete, unless the user says otherwise. */
 export const defaultMaxDelete = 0.5;
 /** Number of deletions that is always allowed, whatever fraction of the tree it is. */
@@ -17,7 +11,7 @@ export function filesNeededToDelete(deleted: number, share: number): number {
 }
 
 /**
- * Throws {@link TooManyDeletionsError} if more than a few files, and more than the fraction `share` of all, would be
+ * Throws TOO_MANY_DELETIONS if more than a few files, and more than the fraction `share` of all, would be
  * deleted.
  */
 export function refuseMassDeletion(
@@ -31,7 +25,8 @@ export function refuseMassDeletion(
   if (!(share >= 0 && share <= 1))
     throw new CodedError("USAGE", `maxDelete is a share from 0 to 1, not ${share}`);
   if (deleted <= deletionsAlwaysAllowed || deleted <= share * total) return;
-  throw new TooManyDeletionsError(
+  throw new CodedError(
+    "TOO_MANY_DELETIONS",
     `${deleted} of ${total} files of ${where} would be deleted, more than ${Math.round(share * 100)} %; nothing was changed. If this is intended: --max-delete ${Math.ceil((100 * deleted) / total)}%`,
   );
 }

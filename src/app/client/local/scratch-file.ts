@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { closeSync, openSync, readSync, unlinkSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, hasCode } from "../../../core/base/index.ts";
 
 /** Appended bytes are written once there are so many. */
 const bufferedBytesMax = 256 * 1024;
@@ -74,7 +74,7 @@ export class ScratchFile {
       for (let done = 0; done < bytes.length; )
         done += writeSync(this.#fd ?? -1, bytes, done, bytes.length - done, at + done);
     } catch (cause) {
-      if ((cause as NodeJS.ErrnoException).code !== "ENOSPC") throw cause;
+      if (!hasCode(cause, "ENOSPC")) throw cause;
       throw new CodedError(
         "STORAGE_WRITE_FAILED",
         `${dirname(this.path)} has no space left for a list of files; free some, or choose another disk with TMPDIR or --home`,

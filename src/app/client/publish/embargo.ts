@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
-import { CodedError, type Digest, defined } from "../../../core/base/index.ts";
+import { CodedError, codeOf, type Digest, defined } from "../../../core/base/index.ts";
 import type { Signer } from "../../../core/crypto/index.ts";
 import {
   type Change,
@@ -303,7 +303,7 @@ export async function withdrawEmbargo(
   try {
     return { ...(await changeSealedTree(options, changes, neverMs)), isChecked: true };
   } catch (error) {
-    const { code } = error as ErrorWithCode;
+    const code = codeOf(error);
     if (code === "MALFORMED_EMBARGO" || code === "MALFORMED")
       return { ...(await changeSealedTree(options, changes)), isChecked: false };
     if (code !== "NOT_PENDING" && code !== "REFUSED") throw error;

@@ -1,4 +1,5 @@
 import { stat } from "node:fs/promises";
+import { hasCode } from "../../../core/base/index.ts";
 import { fileChangedError, hashFile, type LocalLeaf, type LocalTreeError } from "../local/index.ts";
 
 /**
@@ -20,6 +21,5 @@ export async function findChanged(files: Iterable<LocalLeaf>): Promise<LocalTree
 
 /** Whether an upload failed in a way that a changed file would explain. */
 export function suggestsChange(error: unknown): boolean {
-  const { code } = error as { code?: unknown };
-  return code === "BLOB_CORRUPT" || code === "LOCAL_CHANGED" || code === "ENOENT";
+  return hasCode(error, "BLOB_CORRUPT", "LOCAL_CHANGED", "ENOENT");
 }

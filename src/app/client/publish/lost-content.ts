@@ -1,4 +1,4 @@
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
 import {
   call,
   supplySuspectEndpoint,
@@ -41,7 +41,7 @@ export class LostContent {
         for await (const digest of fetchSuspects(server)) suspects.add(digest);
       } catch (error) {
         const isEarlierRelease = error instanceof ServerError && error.status === 404;
-        if (!isEarlierRelease) onIncomplete(server, (error as Error).message);
+        if (!isEarlierRelease) onIncomplete(server, messageOf(error));
       }
     };
     await Promise.all(servers.map(list));

@@ -1,13 +1,8 @@
 import type { Digest } from "../../../core/base/index.ts";
+import { CodedError } from "../../../core/base/index.ts";
 import { type Change, type Difference, fingerprint } from "../../../core/mirror/index.ts";
 import { renamedBases } from "../../shared/delta/index.ts";
 import { directoriesAbove, type LocalLeaf } from "../local/index.ts";
-
-/** A path is a directory on one side and a file on the other, and deleting is not allowed. */
-class KindChangedError extends Error {
-  override readonly name = "KindChangedError";
-  readonly code = "KIND_CHANGED";
-}
 
 /** The changes that publishing would make. */
 export interface Plan {
@@ -101,6 +96,6 @@ function refuseKindChanges(
       ? `${JSON.stringify(path)} is a directory in the tree "${tree}", and a file or a link here`
       : `${JSON.stringify(blockingParent)} is a file or a link in the tree "${tree}", and a directory here`;
     if (directories.has(path) || blockingParent !== undefined)
-      throw new KindChangedError(`${problem}; to replace it, publish with --delete`);
+      throw new CodedError("KIND_CHANGED", `${problem}; to replace it, publish with --delete`);
   }
 }

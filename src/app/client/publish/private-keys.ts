@@ -2,7 +2,7 @@ import { createPrivateKey, createPublicKey } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { codeOf, isDigest } from "../../../core/base/index.ts";
+import { hasCode, isDigest } from "../../../core/base/index.ts";
 import { type LocalLeaf, LocalTreeError, yieldIntervalMs } from "../local/index.ts";
 import { foreignKeyIn } from "./foreign-keys.ts";
 import type { Plan } from "./plan.ts";
@@ -144,7 +144,7 @@ export async function refuseAllSecrets(
       new Map(change.local && [[change.path, change.local]]),
       policy,
     ).catch((error: Error) => {
-      if (codeOf(error) !== "KEY_UNSAFE") throw error;
+      if (!hasCode(error, "KEY_UNSAFE")) throw error;
       if (++count <= namedMax) messages.push(error.message);
     });
   if (count > namedMax) messages.push(`and ${count - namedMax} more`);

@@ -1,4 +1,4 @@
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import {
   fanOut,
@@ -109,5 +109,5 @@ function isNotAWriter(error: unknown): boolean {
 
 function causeOf(error: unknown): string {
   const { cause } = error as { cause?: { code?: string } };
-  return cause?.code ?? (error instanceof Error ? error.message : String(error));
+  return cause?.code ?? messageOf(error);
 }

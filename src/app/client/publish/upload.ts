@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Digest, limits } from "../../../core/base/index.ts";
+import { type Digest, hasCode, limits } from "../../../core/base/index.ts";
 import type { Signer } from "../../../core/crypto/index.ts";
 import { signFetchRequest } from "../../../core/mirror/index.ts";
 import { call, type UploadState, uploadEndpoint } from "../../shared/api/index.ts";
@@ -233,6 +233,5 @@ function isUnsupported(error: unknown): boolean {
 /** Whether the connection failed, or the writer ended a request that had lasted too long. */
 function isInterruption(error: unknown): boolean {
   if (error instanceof ServerError) return error.status === 408;
-  const { code } = error as { code?: unknown };
-  return ["ECONNRESET", "EPIPE", "ETIMEDOUT", "SILENT", "NO_SERVER"].includes(String(code));
+  return hasCode(error, "ECONNRESET", "EPIPE", "ETIMEDOUT", "SILENT", "NO_SERVER");
 }

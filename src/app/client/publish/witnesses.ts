@@ -17,15 +17,16 @@ export interface WitnessStatus {
 }
 
 /** Too few writers found the update's content at its source. */
-export class NotWitnessedError extends Error {
+export class NotWitnessedError extends CodedError {
   override readonly name = "NotWitnessedError";
-  readonly code = "NOT_WITNESSED";
+  declare readonly code: "NOT_WITNESSED";
   readonly rows: readonly WitnessStatus[];
   constructor(rows: readonly WitnessStatus[], observers: number) {
     const lines = rows.map(
       ({ writer, state, detail }) => `\n  ${writer}: ${state}${detail === "" ? "" : `: ${detail}`}`,
     );
     super(
+      "NOT_WITNESSED",
       `not admitted: fewer than ${observers} writers saw the same content at the source${lines.join("")}\nit is published if they see it within a day; check the source and the writers' [[import]] settings, then import again`,
     );
     this.rows = rows;

@@ -1,4 +1,4 @@
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, codeOf, messageOf } from "../../../core/base/index.ts";
 import { Probe, type QuorumSystem } from "../../../core/quorum/index.ts";
 import { fanOut, type HostSelector } from "../../shared/http/index.ts";
 
@@ -55,7 +55,7 @@ export async function callQuorum<T>(call: QuorumCall<T>): Promise<ReadonlyMap<nu
   const result = await fanOut<number, T>({ ...options, ...linger, selector });
   if (result.isEnough) return result.responses;
   const failures = [...result.errors].map(
-    ([member, error]) => `\n  ${memberName(member)}: ${errorText(error)}`,
+    ([member, error]) => `\n  ${memberName(member)}: ${messageOf(error)}`,
   );
   const silent = result.silent
     .filter((member) => !result.errors.has(member))
@@ -68,12 +68,10 @@ export async function callQuorum<T>(call: QuorumCall<T>): Promise<ReadonlyMap<nu
 }
 
 const memberName = (member: number): string => `writer ${member}`;
-const errorText = (error: unknown): string =>
-  error instanceof Error ? error.message : String(error);
 
 /** Returns the code that all refusals share if it explains the cause, else NO_QUORUM. */
 function commonCode(errors: readonly unknown[]): string {
-  const codes = new Set(errors.map((error) => (error as { code?: unknown }).code));
+  const codes = new Set(errors.map(codeOf));
   const [only] = codes;
   const isSpecific = codes.size === 1 && typeof only === "string" && specificCodes.has(only);
   return isSpecific ? only : "NO_QUORUM";

@@ -1,4 +1,4 @@
-import { codeOf, defined } from "../../../core/base/index.ts";
+import { defined, hasCode } from "../../../core/base/index.ts";
 import type { Signer } from "../../../core/crypto/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { probePendingBuilds, publishBuild } from "../builders/index.ts";
@@ -167,7 +167,7 @@ async function send(plan: StreamedPlan, run: Run, options: UpdateOptions): Promi
     return { kind: "embargoed", plan, published, untilMs };
   } catch (error) {
     // Searching all files beforehand would read them twice in every run.
-    if (codeOf(error) === "KEY_UNSAFE") await refuseAllSecrets(plan.changes(), sender);
+    if (hasCode(error, "KEY_UNSAFE")) await refuseAllSecrets(plan.changes(), sender);
     throw error;
   }
 }

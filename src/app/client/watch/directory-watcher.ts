@@ -4,6 +4,7 @@
 import { type FSWatcher, lstatSync, type Stats, statSync, watch } from "node:fs";
 import { opendir } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import { hasCode, messageOf } from "../../../core/base/index.ts";
 import { parsePath } from "../../../core/mirror/index.ts";
 
 /** More events than this mean a full scan. Linux queues twice as many, and Node does not report that it drops the rest. */
@@ -124,8 +125,7 @@ export class DirectoryWatcher {
         else if (!this.#isExcluded(path, true)) await this.#watch(path);
       }
     } catch (error) {
-      const { code, message } = error as NodeJS.ErrnoException;
-      if (code !== "ENOENT" && code !== "ENOTDIR") this.#problem = message;
+      if (!hasCode(error, "ENOENT", "ENOTDIR")) this.#problem = messageOf(error);
     }
   }
 

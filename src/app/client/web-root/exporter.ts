@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { codeOf, defined } from "../../../core/base/index.ts";
+import { codeOf, defined, messageOf } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { defaultMaxDelete } from "../local/index.ts";
 import { internalsOf, NoHonestServerError } from "../verify/index.ts";
@@ -237,7 +237,7 @@ export class Exporter {
       } catch (error) {
         if (!transientCodes.test(codeOf(error))) throw error;
         this.#options.onWarning?.(
-          `smalti: trying again in ${pauseMs / 1000} s: ${(error as Error).message}`,
+          `smalti: trying again in ${pauseMs / 1000} s: ${messageOf(error)}`,
         );
         dueMs = performance.now() + pauseMs;
         pauseMs = Math.min(2 * pauseMs, retryMsMax);

@@ -12,6 +12,7 @@ import {
   statSync,
 } from "node:fs";
 import { join } from "node:path";
+import { codeOf, hasCode } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import { removeFile } from "../directory/index.ts";
 import { scratchName } from "../local/index.ts";
@@ -87,8 +88,7 @@ export function linkOrCopy(source: string, destination: string): void {
   try {
     linkSync(source, destination);
   } catch (error) {
-    if (!/^(EMLINK|EXDEV|EPERM|ENOTSUP|ENOSYS)$/.test((error as NodeJS.ErrnoException).code ?? ""))
-      throw error;
+    if (!/^(EMLINK|EXDEV|EPERM|ENOTSUP|ENOSYS)$/.test(codeOf(error))) throw error;
     copyFileSync(source, destination, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL);
   }
 }
@@ -98,7 +98,7 @@ function isSameMount(a: string, b: string): boolean {
     // Bind mounts share a device number. Linux compares the mounts before it looks for the file.
     renameSync(join(a, "absent"), join(b, scratchName("export")));
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EXDEV") return false;
+    if (hasCode(error, "EXDEV")) return false;
   }
   return statSync(a).dev === statSync(b).dev;
 }

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Digest, hasRule, protocolVersions } from "../../../core/base/index.ts";
+import { type Digest, hasCode, hasRule, protocolVersions } from "../../../core/base/index.ts";
 import {
   epochOf,
   firstEpochOf,
@@ -178,7 +178,7 @@ export class ExposureScan implements Service {
       return true;
     }
     const batch = await store.batches.batch(index).catch((error: unknown) => {
-      if ((error as { readonly code?: unknown }).code !== "STORAGE_LOG_CORRUPT") throw error;
+      if (!hasCode(error, "STORAGE_LOG_CORRUPT")) throw error;
       log.warn({ commit: index }, "cannot scan a damaged batch for complaints");
     });
     signal.throwIfAborted();

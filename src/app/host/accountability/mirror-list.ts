@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Author, PublicKey } from "../../../core/base/index.ts";
+import { messageOf } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { opinionIn } from "../../../core/opinion/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
@@ -101,7 +102,7 @@ export class MirrorList implements Service {
       this.#statuses.set(url, { name, key, height, behind, checkpoint, problem });
     } catch (error) {
       const previous = this.#statuses.get(url);
-      const problem = `no answer: ${error instanceof Error ? error.message : String(error)}`;
+      const problem = `no answer: ${messageOf(error)}`;
       this.#statuses.set(url, {
         name: previous?.name,
         key: previous?.key,

@@ -1,6 +1,6 @@
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { type Author, type PublicKey, toHex } from "../../../core/base/index.ts";
+import { type Author, codeOf, hasCode, type PublicKey, toHex } from "../../../core/base/index.ts";
 import { lineageOf, type Member, type Network } from "../../../core/committee/index.ts";
 import {
   createKeyFile,
@@ -72,14 +72,13 @@ export async function checkRoleKeys(directory: string): Promise<void> {
 
 /** A crash leaves zeros, or too few bytes, in a key file that was being created or erased. */
 function isTorn(error: unknown): boolean {
-  return ["KEY_MALFORMED", "BAD_ENCODING"].includes(String((error as { code?: unknown }).code));
+  return ["KEY_MALFORMED", "BAD_ENCODING"].includes(codeOf(error));
 }
 
 /** Loads a listed key; `undefined` if it is torn, and so was never announced or is obsolete, or was erased just now. */
 function loadIfIntact(path: string, role: Role): Promise<LoadedKey | undefined> {
   return loadKeyFile(path, role).catch((error: Error) => {
-    if (isTorn(error) || (error.cause as NodeJS.ErrnoException)?.code === "ENOENT")
-      return undefined;
+    if (isTorn(error) || hasCode(error.cause, "ENOENT")) return undefined;
     throw error;
   });
 }
@@ -206,7 +205,7 @@ export async function hasEnteredLaterEpoch(
   return loadRoleKeys(member, directory).then(
     () => false,
     (error: unknown) => {
-      if ((error as { code?: unknown }).code === "KEY_NOT_NAMED") return true;
+      if (hasCode(error, "KEY_NOT_NAMED")) return true;
       throw error;
     },
   );

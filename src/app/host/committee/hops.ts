@@ -1,4 +1,4 @@
-import { type Fault, limits } from "../../../core/base/index.ts";
+import { CodedError, type Fault, limits } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
@@ -62,10 +62,13 @@ export function storeHops(
 }
 
 /** This host continues in a group that split off. It must be restarted with the same home directory. */
-export class SplitReachedError extends Error {
+export class SplitReachedError extends CodedError {
   override readonly name = "SplitReachedError";
-  readonly code = "SPLIT_REACHED";
+  declare readonly code: "SPLIT_REACHED";
   constructor() {
-    super("the network has split, and this host continues in the group that its operator chose");
+    super(
+      "SPLIT_REACHED",
+      "the network has split, and this host continues in the group that its operator chose",
+    );
   }
 }

@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { parse, stringify } from "smol-toml";
 import * as v from "valibot";
-import { decodeTextFile, limits, shellQuote } from "../../../core/base/index.ts";
+import { decodeTextFile, limits, messageOf, shellQuote } from "../../../core/base/index.ts";
 import { relayModes } from "../../../core/broadcast/index.ts";
 import { labelNames } from "../../../core/committee/index.ts";
 import { isTreeName, isTreePattern } from "../../../core/mirror/index.ts";
@@ -376,10 +376,7 @@ export function parseConfig(
   try {
     input = parse(text);
   } catch (error) {
-    throw new ConfigError(
-      "CONFIG_MALFORMED",
-      `${source} is not TOML: ${error instanceof Error ? error.message : error}`,
-    );
+    throw new ConfigError("CONFIG_MALFORMED", `${source} is not TOML: ${messageOf(error)}`);
   }
   const parsed = v.safeParse(schema, withEnvironment(input, { environment, tables }));
   if (!parsed.success)

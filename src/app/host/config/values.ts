@@ -1,5 +1,6 @@
 import { isIP } from "node:net";
 import * as v from "valibot";
+import { messageOf } from "../../../core/base/index.ts";
 import { excludedBy } from "../../client/local/index.ts";
 import { parseRate } from "../../shared/http/index.ts";
 
@@ -30,7 +31,7 @@ export const pathPattern = v.pipe(
     try {
       if (dataset.typed) excludedBy([{ action: "exclude", pattern: dataset.value }]);
     } catch (error) {
-      addIssue({ message: (error as Error).message });
+      addIssue({ message: messageOf(error) });
     }
   }),
 );

@@ -1,12 +1,12 @@
 import { once } from "node:events";
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import type { Digest } from "../../../core/base/index.ts";
 import {
   BlobError,
   type BlobStore,
   type PartialBlob,
   StorageError,
 } from "../../../io/ports/index.ts";
-import { linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
+import { hasLocalCode, linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
 import { downloadRange } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { ampleBytesPerMs } from "./attempt-limit.ts";
@@ -123,7 +123,7 @@ export class LargeContent {
     await join(this.#earlyTransfers.get(earlyKey(source, blob)), timeouts.signal).catch(
       (error: unknown) => {
         // A second attempt at a trickling source would take just as long.
-        if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
+        if (hasLocalCode(error, "TOO_SLOW")) throw error;
       },
     );
     return this.#runExclusive({ source, blob }, timeouts, (own, signal) =>

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { constants, readdirSync } from "node:fs";
 import { open, realpath, stat } from "node:fs/promises";
 import { join, sep } from "node:path";
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { CodedError, codeOf, type Digest, hasCode } from "../../../core/base/index.ts";
 import { SeedStore } from "../../../io/storage/index.ts";
 import { resolveDirectory } from "../../client/local/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
@@ -41,7 +41,7 @@ export async function seedDirectory(
   const report = { files: 0, bytes: 0, reflinked: 0, copied: 0, present: 0, skipped: 0 };
   const skip = (path: string, error: unknown): undefined => {
     report.skipped++;
-    onSkipped(path, (error as NodeJS.ErrnoException).code ?? String(error));
+    onSkipped(path, codeOf(error) || String(error));
   };
   await seeds.keepUntil(Date.now() + keepMs.killed);
   await forEachConcurrent(filesBelow(root, excluded, skip), concurrentFiles, async (path) => {
@@ -51,7 +51,7 @@ export async function seedDirectory(
       report[await seeds.add(path, blob)]++;
     } catch (error) {
       // rsync may be updating the directory.
-      if ((error as NodeJS.ErrnoException).code === "ENOENT") return skip(path, error);
+      if (hasCode(error, "ENOENT")) return skip(path, error);
       throw error;
     }
     report.bytes += blob.size;

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { CodedError, limits, Prng } from "../../../core/base/index.ts";
+import { CodedError, limits, messageOf, Prng } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { drawFile } from "../../../core/durability/index.ts";
 import { lookup, MirroredSet, MissingNodeError } from "../../../core/mirror/index.ts";
@@ -85,7 +85,7 @@ export class StaticAuditor implements Service {
       };
     } catch (error) {
       if (mirrors.signal.aborted) return;
-      const fault = `failed its audit: ${(error as Error).message}`.slice(0, faultLengthMax);
+      const fault = `failed its audit: ${messageOf(error)}`.slice(0, faultLengthMax);
       if (last?.fault === undefined) log.warn({ url, reason: fault }, "not using a static mirror");
       audit.last = { head, fault, isSampled: false };
     }

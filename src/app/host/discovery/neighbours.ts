@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { CodedError, Prng, type Result } from "../../../core/base/index.ts";
+import { Prng, type Result } from "../../../core/base/index.ts";
 import {
   FollowerSlots,
   Gossip,
@@ -18,7 +18,7 @@ import type { Signer, Verifier } from "../../../core/crypto/index.ts";
 import { AuditSchedule } from "../../../core/durability/index.ts";
 import { MirroredSet } from "../../../core/mirror/index.ts";
 import { call, exchangeEndpoint, type NeighbourReport } from "../../shared/api/index.ts";
-import { hostOf, isPrivateAddress, type SsrfGuard } from "../../shared/http/index.ts";
+import { hasLocalCode, hostOf, isPrivateAddress, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /** Timeout for a neighbour's response, milliseconds. */
@@ -195,8 +195,7 @@ export class Neighbours {
 
   async #gossipWith(encounter: GossipRequest): Promise<void> {
     const response = await this.#send(encounter).catch((error: unknown) => {
-      if (error instanceof CodedError && error.code === "WITHIN_NETWORK")
-        this.#warnOfPrivateAddress(encounter.url);
+      if (hasLocalCode(error, "WITHIN_NETWORK")) this.#warnOfPrivateAddress(encounter.url);
       this.#log.debug({ url: encounter.url, reason: String(error) }, "a neighbour did not respond");
       return undefined;
     });

@@ -1,5 +1,11 @@
 import { setImmediate } from "node:timers/promises";
-import { CodedError, type Digest, limits, type PublicKey } from "../../../core/base/index.ts";
+import {
+  CodedError,
+  type Digest,
+  hasCode,
+  limits,
+  type PublicKey,
+} from "../../../core/base/index.ts";
 import { sha256, type Verifier } from "../../../core/crypto/index.ts";
 import {
   leavesOf,
@@ -238,10 +244,10 @@ async function discard(content: AsyncIterable<Uint8Array>): Promise<void> {
 }
 
 function isContentError(error: unknown): boolean {
-  return error instanceof BlobError || (error as { code?: unknown }).code === "MALFORMED_EMBARGO";
+  return error instanceof BlobError || hasCode(error, "MALFORMED_EMBARGO");
 }
 
 /** The other files of a release are stored even if one was taken down. */
 function ignoreTakenDown(error: unknown): void {
-  if (!(error instanceof CodedError && error.code === "TAKEN_DOWN")) throw error;
+  if (!hasCode(error, "TAKEN_DOWN")) throw error;
 }

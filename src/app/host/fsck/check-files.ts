@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { type Digest, limits } from "../../../core/base/index.ts";
+import { type Digest, limits, messageOf } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type BlobStore, BucketError } from "../../../io/ports/index.ts";
 
@@ -58,7 +58,7 @@ async function contentFault(
   } catch (error) {
     // A failure of the bucket does not prove that the blob is damaged.
     if (error instanceof BucketError || signal.aborted) throw error;
-    return error instanceof Error ? error.message : String(error);
+    return messageOf(error);
   }
 }
 

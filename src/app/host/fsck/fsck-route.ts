@@ -1,6 +1,7 @@
 import { realpath } from "node:fs/promises";
 import type { ServerResponse } from "node:http";
 import type { FastifyInstance } from "fastify";
+import { codeOf, messageOf } from "../../../core/base/index.ts";
 import type { MirroredSet } from "../../../core/mirror/index.ts";
 import { type FsckLine, fsckRoute } from "../../shared/api/index.ts";
 import type { ContentFetcher, TakedownFilter } from "../content/index.ts";
@@ -74,8 +75,7 @@ async function respond(
     });
     send({ report });
   } catch (error) {
-    const { code, message } = error as { code?: unknown; message?: unknown };
-    send({ code: typeof code === "string" ? code : "INTERNAL", message: String(message) });
+    send({ code: codeOf(error) || "INTERNAL", message: messageOf(error) });
   } finally {
     clearInterval(timer);
     response.end();

@@ -1,6 +1,7 @@
 import { realpath } from "node:fs/promises";
 import { join } from "node:path";
 import type { PublicKey } from "../../../core/base/index.ts";
+import { hasCode } from "../../../core/base/index.ts";
 import { type Lock, loadKeyFile, lockStore, nodeFiles } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { type BlobStoreOptions, openBlobStore } from "../../../io/storage/index.ts";
@@ -49,7 +50,7 @@ export async function fsck(directory: string, options: FsckOptions): Promise<Fsc
   try {
     lock = await lockStore(home.dataDirectory, publicKey);
   } catch (error) {
-    const isInUse = error instanceof Error && "code" in error && error.code === "IDENTITY_IN_USE";
+    const isInUse = hasCode(error, "IDENTITY_IN_USE");
     const report = isInUse ? await checkRunning(config, home, options) : undefined;
     if (report === undefined) throw error;
     return report;

@@ -2,7 +2,7 @@ import { statSync } from "node:fs";
 import { type FileHandle, mkdir, open, readdir, rename, rm, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { LRUCache } from "lru-cache";
-import { CodedError, type Digest, isDigest } from "../../../core/base/index.ts";
+import { CodedError, codeOf, type Digest, isDigest } from "../../../core/base/index.ts";
 import { lockDirectory } from "../../../io/files/index.ts";
 
 /** Each file takes about 250 bytes of memory. */
@@ -111,8 +111,7 @@ export class CacheDirectory {
     } catch (error) {
       entry.readers--;
       // A lack of file descriptors says nothing about the file.
-      if (!/^E[MN]FILE$/.test((error as NodeJS.ErrnoException).code ?? ""))
-        await this.remove(digest);
+      if (!/^E[MN]FILE$/.test(codeOf(error))) await this.remove(digest);
       return undefined;
     }
   }

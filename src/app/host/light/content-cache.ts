@@ -1,4 +1,4 @@
-import { type Digest, limits } from "../../../core/base/index.ts";
+import { codeOf, type Digest, limits } from "../../../core/base/index.ts";
 import type { LightStatus } from "../../shared/api/index.ts";
 import { type CacheDirectory, diskBytes } from "./cache-directory.ts";
 import { readChunk, storedBytes } from "./cache-file.ts";
@@ -112,8 +112,7 @@ export class ContentCache {
   readonly #report = (error?: unknown): undefined => {
     if (error !== undefined && this.#problem === undefined) this.#onProblem?.(String(error));
     // The status is public, so it names no path.
-    this.#problem =
-      error === undefined ? undefined : ((error as NodeJS.ErrnoException).code ?? "EIO");
+    this.#problem = error === undefined ? undefined : codeOf(error) || "EIO";
   };
 
   /** Whether any part of this content is on the disk. */

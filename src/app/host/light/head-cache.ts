@@ -1,4 +1,4 @@
-import { codeOf } from "../../../core/base/index.ts";
+import { hasCode } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
   checkAge,
@@ -85,7 +85,7 @@ export class HeadCache {
       this.#lastError = undefined;
     } catch (error) {
       this.#lastError = error as Error;
-      if (error instanceof NoHonestServerError || codeOf(error) === "ROLLED_BACK")
+      if (error instanceof NoHonestServerError || hasCode(error, "ROLLED_BACK"))
         this.#head ??= this.#saved.fallback;
     }
     this.#refreshedAtMs = performance.now();

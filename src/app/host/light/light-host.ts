@@ -1,6 +1,7 @@
 import type { FastifyRequest } from "fastify";
 import {
   BoundedMap,
+  codeOf,
   type Digest,
   defined,
   Height,
@@ -214,8 +215,7 @@ export class LightHost implements TreeHost {
   mapError(error: unknown): { readonly status: number; readonly code: string } {
     if (error instanceof BusyError) return { status: 503, code: "BUSY" };
     if (isLocalIoError(error)) return { status: 500, code: "STORAGE_WRITE_FAILED" };
-    const { code } = error as { code?: unknown };
-    return { status: 502, code: typeof code === "string" ? code : "NO_SERVER" };
+    return { status: 502, code: codeOf(error) || "NO_SERVER" };
   }
 
   /** Gets the newest state before a request is handled. */

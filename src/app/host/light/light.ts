@@ -1,5 +1,6 @@
 import { join } from "node:path";
 import type { FastifyInstance } from "fastify";
+import { messageOf } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import {
   type Lie,
@@ -135,7 +136,7 @@ function refreshBeforeRequests(server: FastifyInstance, host: LightHost): void {
       await host.prepare();
     } catch (error) {
       const { status, code } = host.mapError(error);
-      const message = error instanceof Error ? error.message : String(error);
+      const message = messageOf(error);
       return reply.code(status).header("cache-control", "no-store").send({ code, message });
     }
   });

@@ -3,6 +3,7 @@ import {
   type Digest,
   fail,
   limits,
+  messageOf,
   ok,
   type Result,
 } from "../../../core/base/index.ts";
@@ -13,9 +14,9 @@ import {
   type ChangesRef,
   EncodedChanges,
 } from "../../../core/mirror/index.ts";
-import { BlobError, type BlobStore, DiskFullError, StorageError } from "../../../io/ports/index.ts";
+import { type BlobStore, DiskFullError, StorageError } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import { readAll, ServerError } from "../../shared/http/index.ts";
+import { hasLocalCode, readAll } from "../../shared/http/index.ts";
 import {
   type ChangeLists,
   findBases,
@@ -30,13 +31,11 @@ export async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Prom
   try {
     return await work();
   } catch (error) {
-    const isCoded = [BlobError, ServerError, DiskFullError].some((kind) => error instanceof kind);
-    if (isCoded) return fail((error as CodedError).code, (error as CodedError).message);
-    if (error instanceof StorageError) throw error;
-    if (error instanceof CodedError && error.code !== "MALFORMED")
+    if (error instanceof StorageError && !(error instanceof DiskFullError)) throw error;
+    if (error instanceof CodedError && !hasLocalCode(error, "MALFORMED"))
       return fail(error.code, error.message);
     // All other errors come from a body that is cut short or malformed.
-    return fail("BAD_REQUEST", error instanceof Error ? error.message : String(error));
+    return fail("BAD_REQUEST", messageOf(error));
   }
 }
 

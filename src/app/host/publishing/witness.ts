@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
+import { BoundedMap, CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
 import {
   type ChangeList,
   type EncodedChanges,
@@ -110,7 +110,7 @@ export class Witness {
     for (let i = 0; !hasOutcome() && !this.#stop.signal.aborted; i++) {
       this.#report(update.id, "looking", "");
       const mismatches = await this.#limited(() => this.#check(configured, changes.value)).catch(
-        (error) => [{ path: "", why: error instanceof Error ? error.message : String(error) }],
+        (error) => [{ path: "", why: messageOf(error) }],
       );
       if (mismatches.length === 0) {
         this.#report(update.id, "seen", "");

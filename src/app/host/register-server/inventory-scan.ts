@@ -1,4 +1,4 @@
-import { CodedError, limits } from "../../../core/base/index.ts";
+import { CodedError, codeOf, limits } from "../../../core/base/index.ts";
 import { read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import {
@@ -80,8 +80,7 @@ export class InventoryScan {
         }
       } catch (error) {
         // The member is not ready, keeps nothing of that epoch any more, or is faulty. The scan retries.
-        if (refusalCodes.includes((error as { code?: unknown }).code))
-          this.lastResponseMs = this.#context.nowMs();
+        if (refusalCodes.includes(codeOf(error))) this.lastResponseMs = this.#context.nowMs();
       }
       await pause(transport, retryMs, signal);
     }

@@ -1,5 +1,12 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
-import { type Digest, isDigest, isRegisterName, limits } from "../../../core/base/index.ts";
+import {
+  codeOf,
+  type Digest,
+  isDigest,
+  isRegisterName,
+  limits,
+  messageOf,
+} from "../../../core/base/index.ts";
 import { registerEndpoint, registerListRoute, registersEndpoint } from "../../shared/api/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import { bodyOf, clientOf, refuseCode, sendResult, Waiters } from "../gateway/index.ts";
@@ -42,9 +49,8 @@ export function registerRoutes(server: FastifyInstance, service: () => RegisterS
       try {
         return await respond();
       } catch (error) {
-        const { code, message } = error as { code?: unknown; message?: unknown };
-        if (typeof code !== "string") throw error;
-        return refuseCode(reply, code, String(message));
+        if (codeOf(error) === "") throw error;
+        return refuseCode(reply, codeOf(error), messageOf(error));
       }
     });
   server.get(registerListRoute.route, (request, reply) => {

@@ -8,10 +8,11 @@ import {
 } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import {
-  BlobError,
   type BlobStore,
+  BucketError,
   DiskFullError,
   type SizedBlob,
+  StorageError,
 } from "../../../io/ports/index.ts";
 import { suspectsPerPage } from "../../shared/api/index.ts";
 import { enforceMinimumRate } from "../../shared/http/index.ts";
@@ -58,13 +59,7 @@ export class Resupply {
         ? ok({})
         : fail("MALFORMED", `blob ${digest} has ${size} bytes`);
     } catch (error) {
-      if (
-        error instanceof BlobError ||
-        error instanceof DiskFullError ||
-        error instanceof CodedError
-      )
-        return fail(error.code, error.message);
-      throw error;
+      return asFault(error);
     } finally {
       this.#clients.delete(client);
     }
@@ -89,4 +84,11 @@ export class Resupply {
     }
     if (length === blob.size) await this.#blobs.putSmall([{ digest: blob.digest, bytes }]);
   }
+}
+
+/** Rethrows failures of this host's storage, except for a full disk. */
+function asFault(error: unknown): Result<never> {
+  if (error instanceof StorageError && !(error instanceof DiskFullError)) throw error;
+  if (error instanceof BucketError || !(error instanceof CodedError)) throw error;
+  return fail(error.code, error.message);
 }

@@ -1,4 +1,4 @@
-import { hasRule, type PublicKey, type Steps } from "../../../core/base/index.ts";
+import { hasRule, messageOf, type PublicKey, type Steps } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import {
   type Change,
@@ -147,7 +147,7 @@ export class Renewals {
       await this.#trees.run(job.key ?? job.rules[0]?.key, 1, () => this.#signTree(job, attempt));
       return true;
     } catch (error) {
-      const reason = reasonOf(error);
+      const reason = messageOf(error);
       if (!attempt.obstacles.some(({ kind }) => kind === "transient"))
         attempt.note({ path: "", reason, kind: "transient", isCurrent: () => true });
       this.#deps.log.warn(
@@ -247,7 +247,7 @@ export class Renewals {
       try {
         if (!(await this.#status.isSigned(liveTree, file, attempt.day))) due.push(file);
       } catch (error) {
-        const reason = `its signature is unreadable: ${reasonOf(error)}`;
+        const reason = `its signature is unreadable: ${messageOf(error)}`;
         this.#skip(file, attempt, { reason, kind: "transient" });
       }
     // Under a rule with a timeout, the file itself is republished, so all its signatures must be renewed.
@@ -300,7 +300,7 @@ export class Renewals {
       return;
     }
     const kind = isUnsignable(error) ? "final" : "transient";
-    if (first !== undefined) this.#skip(first, attempt, { reason: reasonOf(error), kind });
+    if (first !== undefined) this.#skip(first, attempt, { reason: messageOf(error), kind });
   }
 
   /**
@@ -399,9 +399,6 @@ export class Renewals {
     return Math.max((day * dayMs) / 1000, Math.ceil(changedMs / 1000), ...createdTimes);
   }
 }
-
-const reasonOf = (error: unknown): string =>
-  error instanceof Error ? error.message : String(error);
 
 const skipKey = ({ path, leaf, keyRule }: Omit<UnsignedFile, "signatureFiles">): string =>
   `${keyRule.rule.form} ${fingerprint(leaf)} ${path}`;

@@ -3,6 +3,7 @@ import {
   type Digest,
   defined,
   limits,
+  messageOf,
   type PublicKey,
   type Steps,
 } from "../../../core/base/index.ts";
@@ -190,7 +191,7 @@ export class SignedUpdates {
   }
 
   #recordFailure(id: Digest, error: unknown, policy: Policy): void {
-    const why = error instanceof Error ? error.message : String(error);
+    const why = messageOf(error);
     const isKnown = this.#problems.get(id)?.why === why;
     this.#problems.set(id, { why, ...(isUnsignable(error) ? { finalBy: policy } : {}) });
     // A writer that is still fetching the files retries every second, so log each problem only once.

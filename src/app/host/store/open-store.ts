@@ -1,6 +1,6 @@
 import { rename } from "node:fs/promises";
 import { join } from "node:path";
-import { CodedError } from "../../../core/base/index.ts";
+import { hasCode } from "../../../core/base/index.ts";
 import { nodeFiles, openGuard } from "../../../io/files/index.ts";
 import {
   type BlobStore,
@@ -75,8 +75,7 @@ export async function openHostStore(
  */
 export function toStorageError(error: unknown, directory: string): unknown {
   // A short write counts too, though the system call itself succeeded.
-  const isSystemError = (cause: Error): boolean =>
-    "syscall" in cause || (cause instanceof CodedError && cause.code === "ENOSPC");
+  const isSystemError = (cause: Error): boolean => "syscall" in cause || hasCode(cause, "ENOSPC");
   if (!(error instanceof Error) || !isSystemError(error)) return error;
   const message = `cannot open ${directory}: ${error.message}; mount or repair the disk, or correct its permissions, and start again`;
   return new StorageError("STORAGE_OPEN_FAILED", message, { cause: error });

@@ -1,3 +1,4 @@
+import { messageOf } from "../../../core/base/index.ts";
 import type { Opinion } from "../../../core/opinion/index.ts";
 import type { OpinionRow } from "../../shared/api/index.ts";
 
@@ -62,7 +63,7 @@ export class SourceOpinions {
       previous !== undefined &&
       previous.opinion !== "ok" &&
       Date.now() > previous.sinceMs + deadAfterMs;
-    const reason = `no response (${error instanceof Error ? error.message : String(error)})`;
+    const reason = `no response (${messageOf(error)})`;
     this.record(source, hasTimedOut || previous?.opinion === "dead" ? "dead" : "suspected", reason);
   }
 }

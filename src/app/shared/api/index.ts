@@ -49,7 +49,6 @@ export * from "./retention.ts";
 export * from "./secrets.ts";
 export * from "./splits.ts";
 export * from "./state.ts";
-export { statusEndpoint } from "./state.ts";
 export * from "./takedowns.ts";
 export { parseTime } from "./time-text.ts";
 export * from "./trees.ts";

@@ -1,13 +1,9 @@
 import type * as v from "valibot";
+import { CodedError } from "../../../core/base/index.ts";
 
 /** A mistake in a file, a flag or the environment. `code` is stable (docs/reference/errors.md). */
-export class ConfigError extends Error {
+export class ConfigError extends CodedError {
   override readonly name = "ConfigError";
-  readonly code: string;
-  constructor(code: string, message: string) {
-    super(message);
-    this.code = code;
-  }
 }
 
 /** Whether an issue is an unknown key. Valibot reports it only as an unexpected value. */

@@ -1,5 +1,5 @@
 import { type Agent, type ClientRequest, type IncomingMessage, request as plain } from "node:http";
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, codeOf } from "../../../core/base/index.ts";
 import { createHttpAgent, createHttpsAgent, type DialLimits } from "./agents.ts";
 import { currentBandwidth } from "./bandwidth.ts";
 import { authHeaderFor } from "./credentials.ts";
@@ -63,7 +63,7 @@ export async function exchange(url: string, request: HttpRequest): Promise<HttpR
       return await awaitResponse(outgoing, request);
     } catch (error) {
       outgoing.destroy();
-      const code = outgoing.reusedSocket && (error as NodeJS.ErrnoException | null)?.code;
+      const code = outgoing.reusedSocket && codeOf(error);
       if (code === "SILENT") closeIdleConnections(url);
       // The server closed an idle connection while the request was in flight. Retry until a new connection is used. The
       // server may have seen the request, so retry only idempotent ones (RFC 9110 §9.2.2).

@@ -49,6 +49,7 @@ export {
   getBytes,
   getJsonObject,
   getPieces,
+  hasLocalCode,
   isNatural,
   type JsonObject,
   linkedAbort,

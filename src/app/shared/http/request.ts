@@ -1,21 +1,24 @@
-import { CodedError, type Digest, limits, PieceList } from "../../../core/base/index.ts";
+import { CodedError, type Digest, hasCode, limits, PieceList } from "../../../core/base/index.ts";
 import { setTransferTimeout } from "./bandwidth.ts";
 import { exchange, type HttpResponse } from "./exchange.ts";
 import { enforceMinimumRate, type MinimumRate } from "./minimum-rate.ts";
 
 /** A server responded with an error, or with something other than what was requested. */
-export class ServerError extends Error {
+export class ServerError extends CodedError {
   override readonly name = "ServerError";
   readonly status: number;
-  readonly code: string;
   readonly url: string;
   // biome-ignore lint/complexity/useMaxParams: an error has these four facts
   constructor(url: string, status: number, code: string, detail: string) {
-    super(`${url}: ${detail}`);
+    super(code, `${url}: ${detail}`);
     this.url = url;
     this.status = status;
-    this.code = code;
   }
+}
+
+/** Whether this process raised an error with this code. A server may send any code. */
+export function hasLocalCode(error: unknown, code: string): boolean {
+  return hasCode(error, code) && !(error instanceof ServerError);
 }
 
 /** The default idle timeout: a request fails after this many milliseconds without a byte. */
@@ -99,7 +102,7 @@ async function readErrorText({ body }: HttpResponse, url: string, ms: number): P
   try {
     return (await readAll(body, limits.requestBytesMax, url)).toString();
   } catch (error) {
-    if (hasTimedOut || (error instanceof CodedError && error.code === "SILENT")) return "";
+    if (hasTimedOut || hasCode(error, "SILENT")) return "";
     throw error;
   } finally {
     clearTimeout(timer);

@@ -3,7 +3,7 @@ import { open, rename, rm, rmdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import * as v from "valibot";
-import { type Digest, isDigest } from "../../../core/base/index.ts";
+import { type Digest, hasCode, isDigest } from "../../../core/base/index.ts";
 import { type Leaf, parsePath } from "../../../core/mirror/index.ts";
 
 const digest = v.custom<Digest>(isDigest);
@@ -80,7 +80,7 @@ export class PublishedFiles {
         if (entry !== undefined) published.#files.set(...entry);
       }
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+      if (!hasCode(error, "ENOENT")) throw error;
     }
     return published;
   }

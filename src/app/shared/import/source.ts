@@ -1,11 +1,14 @@
-import { BoundedMap } from "../../../core/base/index.ts";
+import { BoundedMap, CodedError } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import type { PublishedFiles } from "./published-files.ts";
 
 /** An external archive cannot be read, or contradicts its own index. */
-export class SourceError extends Error {
+export class SourceError extends CodedError {
   override readonly name = "SourceError";
-  readonly code = "SOURCE";
+  declare readonly code: "SOURCE";
+  constructor(message = "", options?: ErrorOptions) {
+    super("SOURCE", message, options);
+  }
 }
 
 /** Kinds of external archives that a tree can follow. */

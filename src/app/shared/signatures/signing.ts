@@ -1,4 +1,4 @@
-import { CodedError, type PublicKey } from "../../../core/base/index.ts";
+import { hasCode, type PublicKey } from "../../../core/base/index.ts";
 import type { SigningRequest } from "../../../core/mirror/index.ts";
 
 /** A threshold key as the replicated state records it. */
@@ -13,8 +13,7 @@ export interface NamedKey {
 export class CancelledError extends Error {}
 
 /** Whether an error says that a file cannot be signed in the format that a rule requires. */
-export const isUnsignable = (error: unknown): boolean =>
-  error instanceof CodedError && error.code === "UNSIGNABLE";
+export const isUnsignable = (error: unknown): boolean => hasCode(error, "UNSIGNABLE");
 
 /** Threshold signing, as the services that request signatures see it. */
 export interface Signing {

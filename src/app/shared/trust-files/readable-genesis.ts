@@ -1,4 +1,10 @@
-import { equalBytes, Height, protocolVersions, type Result } from "../../../core/base/index.ts";
+import {
+  equalBytes,
+  Height,
+  messageOf,
+  protocolVersions,
+  type Result,
+} from "../../../core/base/index.ts";
 import {
   decodeConfiguration,
   type EpochConfiguration,
@@ -30,7 +36,7 @@ function roundTripFault<T>(
     return equalBytes(encode(decoded.value), bytes) ? undefined : "a value changes when it is read";
   } catch (error) {
     // Encoders fail an assertion on values that decoders would reject.
-    return error instanceof Error ? error.message : String(error);
+    return messageOf(error);
   }
 }
 

@@ -1,5 +1,6 @@
 import { existsSync, lstatSync, realpathSync, type Stats, statSync } from "node:fs";
 import { join } from "node:path";
+import { codeOf } from "../../../../core/base/index.ts";
 import { directoriesAbove } from "../directories-above.ts";
 import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
 import { isScratchName } from "../scratch-name.ts";
@@ -88,10 +89,7 @@ function statTarget(link: string): Stats {
   try {
     return statSync(link);
   } catch (error) {
-    throw unfollowable(
-      link,
-      `leads to nothing readable (${(error as NodeJS.ErrnoException).code})`,
-    );
+    throw unfollowable(link, `leads to nothing readable (${codeOf(error)})`);
   }
 }
 

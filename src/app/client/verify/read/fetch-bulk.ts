@@ -1,9 +1,8 @@
-import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
+import { type Digest, hasCode, limits, type Result } from "../../../../core/base/index.ts";
 import { type DirectoryNode, nodeDigest, readNode } from "../../../../core/mirror/index.ts";
 import type { NodeHint } from "../../../shared/api/index.ts";
 import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
 import { type BulkItem, ServerError } from "../../../shared/http/index.ts";
-import { hasCode } from "../static/static-index.ts";
 import { isBlob } from "./is-blob.ts";
 import { invalidResponse, NoHonestServerError, type ServerPool } from "./server-pool.ts";
 import type { BulkLimits } from "./source.ts";

@@ -49,9 +49,12 @@ import { invalidResponse, type PoolOptions, quorumOf, smallHedgeMs } from "./ser
 import type { ReceivedHead } from "./sources.ts";
 
 /** The requested tree or path provably does not exist. */
-export class AbsentError extends Error {
+export class AbsentError extends CodedError {
   override readonly name = "AbsentError";
-  readonly code = "NOT_FOUND";
+  declare readonly code: "NOT_FOUND";
+  constructor(message = "", options?: ErrorOptions) {
+    super("NOT_FOUND", message, options);
+  }
 }
 
 /**

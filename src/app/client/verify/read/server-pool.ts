@@ -1,4 +1,4 @@
-import { CodedError, type Result } from "../../../../core/base/index.ts";
+import { CodedError, hasCode, messageOf, type Result } from "../../../../core/base/index.ts";
 import {
   defaultTimeoutMs,
   fanOut,
@@ -8,7 +8,6 @@ import {
   ServerError,
 } from "../../../shared/http/index.ts";
 import { clientPolicy, outcomeOf, SourceRanking } from "../../../shared/transfer/index.ts";
-import { hasCode } from "../static/static-index.ts";
 import { ForkError, StaleError } from "../trust/high-water.ts";
 import { isLocalIoError } from "./local-io.ts";
 import { Sources } from "./sources.ts";
@@ -32,9 +31,8 @@ const liesMax = 256;
  * No server gave a response that verifies. `lies` lists the invalid responses. `code` is VERIFICATION_FAILED if there
  * were any, MIRROR_LATE if a static mirror lacks a part of its own state, and NO_SERVER if all servers merely failed.
  */
-export class NoHonestServerError extends Error {
+export class NoHonestServerError extends CodedError {
   override readonly name = "NoHonestServerError";
-  readonly code: string;
   readonly lies: readonly Lie[];
   // biome-ignore lint/complexity/useMaxParams: the first three are public
   constructor(
@@ -44,9 +42,11 @@ export class NoHonestServerError extends Error {
     isLate = false,
   ) {
     const lines = [...lies.map((lie) => `${lie.server}: rejected, ${lie.detail}`), ...reasons];
-    super(`no server could provide ${description}\n  ${lines.join("\n  ")}`);
     const failure = isLate ? "MIRROR_LATE" : "NO_SERVER";
-    this.code = lies.length > 0 ? "VERIFICATION_FAILED" : failure;
+    super(
+      lies.length > 0 ? "VERIFICATION_FAILED" : failure,
+      `no server could provide ${description}\n  ${lines.join("\n  ")}`,
+    );
     this.lies = lies;
   }
 }
@@ -276,5 +276,5 @@ export function invalidResponse(detail: string): Result<never> {
 
 function describeError(error: unknown): string {
   const { cause } = error as { cause?: { code?: string } };
-  return cause?.code ?? (error instanceof Error ? error.message : String(error));
+  return cause?.code ?? messageOf(error);
 }

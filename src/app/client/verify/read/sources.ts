@@ -1,11 +1,11 @@
-import { defined, fail, ok, type Result } from "../../../../core/base/index.ts";
+import { defined, fail, hasCode, messageOf, ok, type Result } from "../../../../core/base/index.ts";
 import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
 import { headEndpoint } from "../../../shared/api/index.ts";
 import type { JsonObject, RequestOptions } from "../../../shared/http/index.ts";
 import { layoutOf } from "../../../shared/static-layout/index.ts";
 import { PathHints } from "../static/path-hints.ts";
 import { getMetadata, isPlainRefusal } from "../static/plain-http.ts";
-import { hasCode, StaticIndex } from "../static/static-index.ts";
+import { StaticIndex } from "../static/static-index.ts";
 import { otherHeightError, StaticSource } from "../static/static-source.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { verifyAndKeepHead } from "../trust/head-proofs.ts";
@@ -96,8 +96,7 @@ export class Sources {
     try {
       result = await request();
     } catch (error) {
-      if (wasStatic && hasCode(error, "WRONG_BYTES"))
-        return fail("WRONG_BYTES", (error as Error).message);
+      if (wasStatic && hasCode(error, "WRONG_BYTES")) return fail("WRONG_BYTES", messageOf(error));
       if (wasStatic || !isPlainRefusal(error) || !(await this.#detect(server, signal))) throw error;
       result = await this.attempt(server, signal, request);
     } finally {

@@ -1,8 +1,9 @@
 import { setMaxListeners } from "node:events";
-import { CodedError, type Digest, defined } from "../../../../core/base/index.ts";
+import { type Digest, defined } from "../../../../core/base/index.ts";
 import { type Trust, type VerifiedHead, verifyHead } from "../../../../core/proof/index.ts";
 import { forEachConcurrent } from "../../../shared/async/index.ts";
 import type { JsonObject } from "../../../shared/http/index.ts";
+import { hasLocalCode } from "../../../shared/http/index.ts";
 import {
   cachingNodeReader,
   findPath,
@@ -36,9 +37,6 @@ interface Options {
   /** Fetches the head again, and passes it to {@link StaticIndex.add}. */
   readonly refresh: () => Promise<unknown>;
 }
-
-export const hasCode = (error: unknown, code: string): boolean =>
-  error instanceof CodedError && error.code === code;
 
 /** Finds nodes and files by digest in the verified trees of one static mirror. */
 export class StaticIndex {
@@ -110,8 +108,8 @@ export class StaticIndex {
     try {
       return await work();
     } catch (error) {
-      if (hasCode(error, "WRONG_BYTES")) this.#clear();
-      if (!hasCode(error, "MIRROR_LATE")) throw error;
+      if (hasLocalCode(error, "WRONG_BYTES")) this.#clear();
+      if (!hasLocalCode(error, "MIRROR_LATE")) throw error;
       await this.#refresh();
       if (before === `${this.newest.layout.nodes}`) throw error;
       return work();
@@ -200,7 +198,7 @@ export class StaticIndex {
 }
 
 function undefinedIfNotMirrored(error: unknown): undefined {
-  if (!hasCode(error, "NOT_MIRRORED")) throw error;
+  if (!hasLocalCode(error, "NOT_MIRRORED")) throw error;
 }
 
 async function nodeAt(

@@ -7,6 +7,7 @@ import { forEachConcurrent, readAhead } from "../../../shared/async/index.ts";
 import {
   type BulkItem,
   defaultTimeoutMs,
+  hasLocalCode,
   type RequestOptions,
   readAll,
   ServerError,
@@ -22,7 +23,7 @@ import {
 import type { BulkLimits, Source } from "../read/source.ts";
 import type { PathHints } from "./path-hints.ts";
 import { isMissing, openPlain, type PlainResponse } from "./plain-http.ts";
-import { type FoundFile, hasCode, type StaticIndex } from "./static-index.ts";
+import type { FoundFile, StaticIndex } from "./static-index.ts";
 
 type Kind = "blobs" | "nodes";
 
@@ -104,7 +105,7 @@ export class StaticSource implements Source {
       const fetching =
         kind === "nodes" ? this.index.node(digest) : this.#whole(digest, itemBytesMax, options);
       const bytes = await fetching.catch((error: unknown) => {
-        const isMiss = hasCode(error, "MIRROR_LATE") || hasCode(error, "NOT_MIRRORED");
+        const isMiss = hasLocalCode(error, "MIRROR_LATE") || hasLocalCode(error, "NOT_MIRRORED");
         if (!isMiss || misses.push(error) >= missesMax) throw error;
       });
       if (bytes) onItem(digest, bytes);

@@ -60,16 +60,15 @@ export class MemoryMarkStore implements MarkStore {
 }
 
 /** The servers' newest state is too old. `code` says why. */
-export class StaleError extends Error {
+export class StaleError extends CodedError {
   override readonly name = "StaleError";
   /**
    * STALE: no recent lease. CLOCK_WRONG: the local clock is behind, so the age is unknown. ROLLED_BACK: older than a
    * state seen before. REFOUNDED: a state seen before was lost when the network was refounded.
    */
-  readonly code: "STALE" | "CLOCK_WRONG" | "ROLLED_BACK" | "REFOUNDED";
+  declare readonly code: "STALE" | "CLOCK_WRONG" | "ROLLED_BACK" | "REFOUNDED";
   constructor(code: StaleError["code"], message: string) {
-    super(message);
-    this.code = code;
+    super(code, message);
   }
 }
 
@@ -97,12 +96,12 @@ export async function retryWhileBehind<T>(request: () => Promise<T>): Promise<T>
  * Two certified heads contradict each other, so more than f writers are Byzantine. `evidence` convicts those that
  * signed both.
  */
-export class ForkError extends Error {
+export class ForkError extends CodedError {
   override readonly name = "ForkError";
-  readonly code = "FORK";
+  declare readonly code: "FORK";
   readonly evidence: readonly Uint8Array[];
   constructor(message: string, evidence: readonly Uint8Array[]) {
-    super(message);
+    super("FORK", message);
     this.evidence = evidence;
   }
 }

@@ -2,7 +2,7 @@ import { createReadStream } from "node:fs";
 import { lstat, mkdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
-import { CodedError, type Digest } from "../../../../core/base/index.ts";
+import { CodedError, type Digest, hasCode } from "../../../../core/base/index.ts";
 import { chunksDigest, noticesTree } from "../../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../../core/proof/index.ts";
 import { syncDirectory } from "../../../../io/files/index.ts";
@@ -114,9 +114,7 @@ export class MetadataWriter {
     const past = await this.#reusableState(head);
     const old = rebuild ? undefined : past;
     const state = await this.#pack(client, head, { names, old, past }).catch((error: unknown) => {
-      const isDamaged =
-        error instanceof CodedError && ["WRONG_BYTES", "NOT_MIRRORED"].includes(error.code);
-      if (!isDamaged) throw error;
+      if (!hasCode(error, "WRONG_BYTES", "NOT_MIRRORED")) throw error;
       return this.#pack(client, head, { names, old: undefined, past: undefined });
     });
     const textOf = (fields: State): string =>

@@ -1,6 +1,6 @@
 import type { FastifyReply } from "fastify";
 import rangeParser from "range-parser";
-import { type Digest, limits } from "../../../../core/base/index.ts";
+import { type Digest, limits, messageOf } from "../../../../core/base/index.ts";
 import { enterFlow, refuseFlow } from "../limits/large-responses.ts";
 import { type Flow, outflow } from "../limits/outflow.ts";
 import { refuse } from "../refuse.ts";
@@ -150,7 +150,7 @@ function refuseUnreadable(
     .removeHeader("etag")
     .removeHeader("last-modified")
     .removeHeader("repr-digest");
-  const reason = error instanceof Error ? error.message : String(error);
+  const reason = messageOf(error);
   const mapped = host.mapError?.(error);
   if (mapped !== undefined) return refuse(reply, mapped.status, mapped.code, reason);
   return refuse(

@@ -1,6 +1,6 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
-import { type Digest, fromHex, limits } from "../../../../core/base/index.ts";
+import { type Digest, fromHex, limits, messageOf } from "../../../../core/base/index.ts";
 import {
   bytes,
   digest,
@@ -41,7 +41,7 @@ async function writeToDirectory(
     await replaceContent(files, path, content);
     await files.syncDirectory(directory);
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = messageOf(cause);
     throw new StorageError("STORAGE_WRITE_FAILED", `cannot write ${path}: ${reason}`, { cause });
   }
 }

@@ -1,5 +1,6 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
+import { messageOf } from "../../../../core/base/index.ts";
 import { run } from "../command.ts";
 import { SourceError } from "../source.ts";
 
@@ -72,9 +73,7 @@ function signatureFault(signature: string): string | undefined {
 /** Returns a keyring that gpgv can read. Vendors publish text files (`.asc`), which apt accepts, but gpgv does not. */
 async function binaryKeyring(keyring: string, work: string): Promise<string> {
   const bytes = await readFile(keyring).catch((error: unknown) => {
-    throw new SourceError(
-      `cannot read the keyring ${keyring}: ${error instanceof Error ? error.message : String(error)}`,
-    );
+    throw new SourceError(`cannot read the keyring ${keyring}: ${messageOf(error)}`);
   });
   const text = bytes.toString("latin1").replaceAll("\r\n", "\n");
   const blocks = text.matchAll(

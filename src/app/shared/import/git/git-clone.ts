@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { messageOf } from "../../../../core/base/index.ts";
 import { run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
 import { SourceError } from "../source.ts";
@@ -117,7 +118,7 @@ export async function gitWithRemote(
   try {
     return (await git(directory, args, { env, hoursMax: transferHoursMax })).toString();
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
+    const message = messageOf(error);
     const [, hint] = advice.find(([pattern]) => pattern.test(message)) ?? [];
     throw hint === undefined ? error : new SourceError(`${message}\n${hint}`);
   }
