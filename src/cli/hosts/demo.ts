@@ -18,7 +18,7 @@ import {
   urlAt,
 } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { bytesText, CodedError, limits } from "../../core/base/index.ts";
+import { bytesText, CodedError, encodePath, limits } from "../../core/base/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
@@ -247,7 +247,7 @@ async function showDishonestReader(demo: Demo): Promise<void> {
     ) ?? [];
   if (path === undefined || leaf?.kind !== "file")
     throw new CodedError("DEMO_FAILED", "the tree has no small file to try this with");
-  const url = `/@${head.height}/${tree}/${path.split("/").map(encodeURIComponent).join("/")}`;
+  const url = `/@${head.height}/${tree}/${encodePath(path)}`;
   const bytes = await client.small(leaf.digest, url);
   const [lie] = lies;
   if (lie?.server !== dishonest)

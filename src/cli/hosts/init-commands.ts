@@ -142,7 +142,7 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
     (await loadKeyFile(join(home.keysDirectory, `${role}.json`), role)).signer;
   const keys = { node: await key("node"), block: await key("block"), cosign: await key("cosign") };
   const request = formatJoinRequest(group, signJoinRequest(group, member, keys));
-  await replaceFile(home.joinFile, request, 0o644);
+  await replaceFile(home.joinFile, request, { mode: 0o644 });
   // Standard output is the request alone, so that it can be saved with `>`.
   printLine(request.trimEnd());
   if (options.output === "json") return;

@@ -233,7 +233,7 @@ async function follow(text: string, options: CommonOptions): Promise<void> {
   await writeFile(`${file}.before-${group.slice(0, 16)}`, before, { flag: "wx" }).catch(
     () => undefined,
   );
-  await replaceFile(file, withSplit(before, wire, trust.hops), 0o644);
+  await replaceFile(file, withSplit(before, wire, trust.hops), { mode: 0o644 });
   const names = fraction.value.writers.map(({ name }) => name);
   if (options.output === "json") return printJson({ group, genesis: file, members: names });
   printLine(

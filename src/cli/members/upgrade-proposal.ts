@@ -20,7 +20,7 @@ export interface UpgradeProposal {
  */
 export async function writeProposal(file: string, { record, wire }: SignedChange): Promise<void> {
   const content = { version: 1, description: changeText(record.change), change: toBase64(wire) };
-  await replaceFile(file, `${JSON.stringify(content, undefined, 2)}\n`, 0o644).catch(
+  await replaceFile(file, `${JSON.stringify(content, undefined, 2)}\n`, { mode: 0o644 }).catch(
     fileError(`cannot write ${file}`, "run the command in a directory that you can write to"),
   );
 }

@@ -6,7 +6,7 @@ import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import { exportTree } from "../../app/client/copy/index.ts";
 import type { MirrorClient } from "../../app/client/verify/index.ts";
-import { bytesText, limits } from "../../core/base/index.ts";
+import { bytesText, encodePath, limits } from "../../core/base/index.ts";
 import { type Leaf, noticesTree } from "../../core/mirror/index.ts";
 import { printJson, printTable } from "../lib/output.ts";
 import { getCommand } from "./get-command.ts";
@@ -72,7 +72,7 @@ export function catCommand(program: Command): void {
       const { client, head, tree, path } = view;
       const entry = await view.openFile();
       if (entry.size > limits.packedBlobBytesMax) return catLarge(client, entry);
-      const url = `/@${head.height}/${tree}/${path.split("/").map(encodeURIComponent).join("/")}`;
+      const url = `/@${head.height}/${tree}/${encodePath(path)}`;
       process.stdout.write(await client.small(entry.digest, url));
     });
 }

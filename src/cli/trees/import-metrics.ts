@@ -81,7 +81,7 @@ async function save({ path, tree }: MetricsFile, values: Values): Promise<void> 
     ([key, name, help]) =>
       `# HELP ${name} ${help}\n# TYPE ${name} gauge\n${name}{tree="${tree}"} ${values[key]}\n`,
   );
-  await replaceFile(path, lines.join(""), 0o644).catch((error: NodeJS.ErrnoException) => {
+  await replaceFile(path, lines.join(""), { mode: 0o644 }).catch((error: NodeJS.ErrnoException) => {
     throw unusable(path, error);
   });
 }

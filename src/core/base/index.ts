@@ -36,6 +36,7 @@ export {
 } from "./bytes.ts";
 export { bytesText } from "./bytes-text.ts";
 export { CodedError, codeOf, hasCode, messageOf } from "./coded-error.ts";
+export { encodePath } from "./encode-path.ts";
 export { flagDays } from "./flag-days.ts";
 export { invisibleCharacter } from "./invisible-character.ts";
 export { KeyedRateLimiter } from "./keyed-rate-limiter.ts";

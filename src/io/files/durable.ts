@@ -15,19 +15,22 @@ export async function syncDirectory(directory: string): Promise<void> {
   }
 }
 
-/** Replaces a file atomically and durably: temporary file, fsync, rename, fsync of the directory. */
+/** Gives concurrent writes of one process different temporary files. */
+let writes = 0;
+
+/** Replaces a file atomically: temporary file, fsync, rename, fsync of the directory. A cache can omit the syncs. */
 export async function replaceFile(
   path: string,
   content: Uint8Array | string,
-  mode = 0o600,
+  { mode = 0o600, isDurable = true }: { readonly mode?: number; readonly isDurable?: boolean } = {},
 ): Promise<void> {
-  const temporary = `${path}.${process.pid}.tmp`;
+  const temporary = `${path}.${process.pid}-${writes++}.tmp`;
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
   try {
     const handle = await open(temporary, flags, mode);
     try {
       await handle.writeFile(content);
-      await handle.sync();
+      if (isDurable) await handle.sync();
     } finally {
       await handle.close();
     }
@@ -37,7 +40,7 @@ export async function replaceFile(
     await rm(temporary, { force: true });
     throw error;
   }
-  await syncDirectory(dirname(path));
+  if (isDurable) await syncDirectory(dirname(path));
 }
 
 /** Most buffers per system call. The limit is 1024 (IOV_MAX). */

@@ -1,9 +1,8 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { formatLink } from "../../app/shared/genesis/index.ts";
-import { isDigest, toHex } from "../../core/base/index.ts";
+import { encodePath, isDigest, toHex } from "../../core/base/index.ts";
 import { checkPathProof, type ProvenPath } from "../../core/proof/index.ts";
 import { el, find, setText, tile } from "./dom.ts";
-import { encodePath } from "./paths.ts";
 import { askJson, getText, type Json, rowsIn, textIn } from "./request.ts";
 import { joinNames, numberWord, shortenHashes } from "./summary.ts";
 import type { NetworkView } from "./view.ts";

@@ -1,12 +1,17 @@
 import { judge } from "../../core/accountability/index.ts";
-import { type Digest, isDigest, isPublicKey, type PublicKey } from "../../core/base/index.ts";
+import {
+  type Digest,
+  encodePath,
+  isDigest,
+  isPublicKey,
+  type PublicKey,
+} from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import { checkPathProof, type Trust, verifyHead } from "../../core/proof/index.ts";
 import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./assess-host.ts";
 import { areForked } from "./fork.ts";
 import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
 import { followEpochs } from "./network.ts";
-import { encodePath } from "./paths.ts";
 import {
   askJson,
   getBytes,

@@ -1,7 +1,3 @@
-/** Percent-encodes a path for a URL. */
-export const encodePath = (path: string): string =>
-  path.split("/").map(encodeURIComponent).join("/");
-
 /** Returns the base URL of the host that served a page. A proxy may mount the host below a path. */
 export const hostOfPage = ({
   origin,

@@ -1,5 +1,5 @@
 import type { VerifiedLookup } from "../../app/client/browser/index.ts";
-import { CodedError, type Digest } from "../../core/base/index.ts";
+import { CodedError, type Digest, encodePath } from "../../core/base/index.ts";
 import { isInForce, noticeCovers } from "../../core/mirror/index.ts";
 import { askAll, newestFirst, openMirror } from "./mirrors.ts";
 import type { Settings } from "./settings.ts";
@@ -55,9 +55,7 @@ export async function findFile(settings: Settings): Promise<PublishedFile> {
   // A mirror without a timely proof may still have the right bytes.
   const sources = mirrors.map(({ url }) => ({
     mirror: url,
-    url:
-      current.find(({ mirror }) => mirror.url === url)?.url ??
-      `${url}/${path.split("/").map(encodeURIComponent).join("/")}`,
+    url: current.find(({ mirror }) => mirror.url === url)?.url ?? `${url}/${encodePath(path)}`,
   }));
   return { digest, size, chunks, sources };
 }

@@ -1,5 +1,5 @@
 import type { Digest } from "../../../core/base/index.ts";
-import { messageOf } from "../../../core/base/index.ts";
+import { encodePath, messageOf } from "../../../core/base/index.ts";
 import { isTreeName, type Leaf } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import { AbsentError, checkReceipt, MirrorClient, NoticeBoard, poolOf } from "../verify/index.ts";
@@ -134,7 +134,7 @@ async function auditFile(
   context: { readonly trust: Trust; readonly client: MirrorClient; readonly mirror: string },
   { path, file, head }: { readonly path: string; readonly file: File; readonly head: VerifiedHead },
 ): Promise<SampleResult> {
-  const url = `${context.mirror}/${path.split("/").map(encodeURIComponent).join("/")}`;
+  const url = `${context.mirror}/${encodePath(path)}`;
   try {
     const response = await requestSigned(context.trust, url, file.size);
     const isCorrect = response.status === 200 && response.content === file.digest;

@@ -1,4 +1,5 @@
 import { randomInt } from "node:crypto";
+import { encodePath } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { getBytes, ServerError } from "../../shared/http/index.ts";
 import { type MirrorClient, NoticeBoard } from "../verify/index.ts";
@@ -39,7 +40,7 @@ export async function sampleAvailability(
     servers.map(async (server) => {
       const hasFile = new Map<string, boolean | undefined>();
       for (const [path, size] of files) {
-        const name = path.split("/").map(encodeURIComponent).join("/");
+        const name = encodePath(path);
         hasFile.set(path, await hasByte(`${server}/@${head.height}/${name}`, size));
       }
       return [server, hasFile] as const;

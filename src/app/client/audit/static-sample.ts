@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
+import { encodePath } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
-import { encodePath } from "../../shared/api/index.ts";
 import { type MirrorClient, NoHonestServerError } from "../verify/index.ts";
 
 const outcomes: Readonly<Record<string, "wrong" | "missing">> = {

@@ -1,6 +1,7 @@
 import {
   CodedError,
   type Digest,
+  encodePath,
   fail,
   limits,
   ok,
@@ -58,8 +59,6 @@ const trustIn = (network: Trust["network"]): Trust => ({
   network,
   verifier: new Ed25519Verifier(),
 });
-const encodePath = (path: string): string => path.split("/").map(encodeURIComponent).join("/");
-
 /**
  * Returns the network in the newest epoch that a server can prove. The committee of each epoch certifies the next one.
  * A page that stores the result knows the current writers. The server can withhold newer epochs but not forge any.

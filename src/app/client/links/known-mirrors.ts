@@ -2,8 +2,8 @@ import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { utf8 } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
+import { replaceFile } from "../../../io/files/index.ts";
 import { ConfigError, parseGenesis } from "../../shared/genesis/index.ts";
-import { writeDurably } from "../verify/index.ts";
 import type { LinkedMirror } from "./find-mirror.ts";
 import type { Link, Mount } from "./parse-link.ts";
 
@@ -42,6 +42,6 @@ export class KnownMirrors {
   /** Throws system errors. */
   async add({ mirror, text }: LinkedMirror): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    await writeDurably(this.fileOf(mirror), text);
+    await replaceFile(this.fileOf(mirror), text);
   }
 }

@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
-import { CodedError, codeOf, type Digest, defined } from "../../../core/base/index.ts";
+import { CodedError, codeOf, type Digest, defined, hasCode } from "../../../core/base/index.ts";
 import type { Signer } from "../../../core/crypto/index.ts";
 import {
   type Change,
@@ -206,9 +206,7 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
           `${plan.tree} has another embargo, or one began or was withdrawn after height ${baseHeight}, perhaps from an earlier run of this command; if you still want this release, run the command again once this lists none for the tree: smalti embargo ls`,
         );
       // The committee has changed in the meantime.
-      const hasCommitteeChanged = ["EXPIRED", "OTHER_EPOCH"].includes(
-        String((error as ErrorWithCode).code),
-      );
+      const hasCommitteeChanged = hasCode(error, "EXPIRED", "OTHER_EPOCH");
       if (!hasCommitteeChanged || attempt === attemptsMax) throw error;
     });
     if (published) return { ...published, sealedTree, release: release.update.id };
@@ -218,10 +216,6 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
 async function newestHeight(trust: Trust, servers: readonly string[]): Promise<number> {
   const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
   return (await tryNewestHead(client))?.height ?? 0;
-}
-
-interface ErrorWithCode {
-  readonly code?: unknown;
 }
 
 /**

@@ -7,7 +7,6 @@
  * - `trust/`: follows epochs (`EpochTrust`), detects rollbacks and stale states, and checks clocks, log witnesses and evidence.
  */
 
-export { writeDurably } from "./durable-file.ts";
 export { NoticeBoard, type TakedownLookup } from "./notice-board.ts";
 export {
   agreedRefusal,

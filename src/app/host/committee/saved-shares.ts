@@ -49,7 +49,7 @@ async function readShare(path: string): Promise<SavedShare | undefined> {
 /** Erases the temporary files of shares whose writing a crash interrupted. */
 export async function eraseLeftovers(directory: string): Promise<void> {
   for (const name of await readdir(directory))
-    if (/^\w+\.share\.\d+\.tmp$/.test(name)) await eraseKeyFile(join(directory, name));
+    if (/^\w+\.share\.[\d-]+\.tmp$/.test(name)) await eraseKeyFile(join(directory, name));
 }
 
 /** Writes a share durably. */

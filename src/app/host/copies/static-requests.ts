@@ -1,14 +1,10 @@
-import { CodedError, limits, PieceList } from "../../../core/base/index.ts";
+import { CodedError, encodePath, limits, PieceList } from "../../../core/base/index.ts";
 import { isPlainTreeName, releasedTreeName } from "../../../core/mirror/index.ts";
 import { type Trust, type VerifiedHead, verifyHead } from "../../../core/proof/index.ts";
-import {
-  enforceMinimumRate,
-  getJsonObject,
-  minBytesPerMs,
-  ServerError,
-  sendRequest,
-} from "../../shared/http/index.ts";
-import { type Layout, layoutOf, metadataNames } from "../../shared/static-layout/index.ts";
+import { getMetadata } from "../../client/verify/index.ts";
+import { headEndpoint } from "../../shared/api/index.ts";
+import { enforceMinimumRate, minBytesPerMs, sendRequest } from "../../shared/http/index.ts";
+import { type Layout, layoutOf } from "../../shared/static-layout/index.ts";
 import type { PublishedFile } from "../content/index.ts";
 
 export const timeoutMs = 3000;
@@ -27,9 +23,7 @@ export interface StaticHead extends VerifiedHead {
 }
 
 export function fileUrl(mirror: string, { tree, path }: PublishedFile): string {
-  return [mirror, ...[releasedTreeName(tree), ...path.split("/")].map(encodeURIComponent)].join(
-    "/",
-  );
+  return `${mirror}/${encodePath(`${releasedTreeName(tree)}/${path}`)}`;
 }
 
 /** Fetches and verifies the head of a static mirror. Throws if it has none. */
@@ -38,24 +32,17 @@ export async function fetchStaticHead(
   trust: Trust,
   signal: AbortSignal,
 ): Promise<StaticHead> {
-  const errors: unknown[] = [];
-  for (const name of metadataNames) {
-    const metadata = `${mirror}/${name}`;
-    const json = await getJsonObject(`${metadata}/head`, { timeoutMs, signal }).catch(
-      (error: unknown) => {
-        if (!(error instanceof ServerError)) throw error;
-        errors.push(error);
-      },
-    );
-    if (json === undefined) continue;
-    const [head, layout] = [verifyHead(trust, json), layoutOf(json)];
-    if (!head.ok)
-      throw new CodedError(head.error.code, `its head does not verify: ${head.error.detail}`);
-    if (layout === undefined)
-      throw new CodedError("MALFORMED", "it is a host; list it in [http] mirrors");
-    return { ...head.value, exported: exportedTrees(json["static"]), layout, metadata };
-  }
-  throw errors[0];
+  const file = { endpoint: headEndpoint, params: {} };
+  const { reply: json, directory: metadata } = await getMetadata(mirror, file, {
+    timeoutMs,
+    signal,
+  });
+  const [head, layout] = [verifyHead(trust, json), layoutOf(json)];
+  if (!head.ok)
+    throw new CodedError(head.error.code, `its head does not verify: ${head.error.detail}`);
+  if (layout === undefined)
+    throw new CodedError("MALFORMED", "it is a host; list it in [http] mirrors");
+  return { ...head.value, exported: exportedTrees(json["static"]), layout, metadata };
 }
 
 function exportedTrees(field: unknown): readonly string[] {

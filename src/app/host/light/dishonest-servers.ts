@@ -1,8 +1,9 @@
-import { mkdir, readFile, rename, writeFile } from "node:fs/promises";
+import { mkdir, readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import type { Digest } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
+import { replaceFile } from "../../../io/files/index.ts";
 import { requestSigned } from "../../client/audit/index.ts";
 import { checkReceipt, type Lie } from "../../client/verify/index.ts";
 import {
@@ -104,9 +105,7 @@ export class DishonestServers {
   #save(): void {
     const write = async (): Promise<void> => {
       await mkdir(dirname(this.#file), { recursive: true, mode: 0o700 });
-      const temporary = `${this.#file}.${process.pid}.part`;
-      await writeFile(temporary, JSON.stringify(this.rows), { mode: 0o600 });
-      await rename(temporary, this.#file);
+      await replaceFile(this.#file, JSON.stringify(this.rows), { isDurable: false });
     };
     this.#saving = this.#saving.then(write).catch(() => undefined);
   }

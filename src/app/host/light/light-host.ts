@@ -4,6 +4,7 @@ import {
   codeOf,
   type Digest,
   defined,
+  encodePath,
   Height,
   InvariantError,
 } from "../../../core/base/index.ts";
@@ -26,7 +27,6 @@ import {
   NoHonestServerError,
 } from "../../client/verify/index.ts";
 import { type DelayedView, VerifiedHistory } from "../../client/waiting-period/index.ts";
-import { encodePath } from "../../shared/api/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
 import type { TreeHost } from "../gateway/index.ts";
 import type { PinnedTrees } from "../store/index.ts";

@@ -25,7 +25,7 @@ export async function saveSettings(file: string, settings: readonly Setting[]): 
         `cannot edit ${file} automatically; set [${table}] ${key} = ${JSON.stringify(value)} there yourself`,
       );
   }
-  await replaceFile(file, text, (await stat(file)).mode & 0o777);
+  await replaceFile(file, text, { mode: (await stat(file)).mode & 0o777 });
 }
 
 /** Handles tables with a header line. The caller detects other forms of TOML by checking the result. */

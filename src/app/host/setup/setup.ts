@@ -37,7 +37,7 @@ export async function createHome(directory: string, config: ConfigInput): Promis
     await mkdir(home.dataDirectory, { recursive: true, mode: 0o700 });
     await createGuard(join(home.dataDirectory, "guard"));
   }
-  await replaceFile(home.configFile, formatConfig(config), 0o644);
+  await replaceFile(home.configFile, formatConfig(config), { mode: 0o644 });
   return { nodeKey: node.publicKey, blockKey, cosignKey };
 }
 

@@ -70,7 +70,7 @@ async function writeHome(
   // An interrupted attempt may have left an incomplete one.
   await rm(guard, { force: true });
   await createGuard(guard);
-  await replaceFile(home.configFile, formatConfig(config), 0o644);
+  await replaceFile(home.configFile, formatConfig(config), { mode: 0o644 });
   const genesis = formatValidGenesis({
     name,
     timeMs: Date.now(),
@@ -81,7 +81,7 @@ async function writeHome(
     epochMs,
     ...initialRules({}),
   });
-  await replaceFile(pendingGenesisFile(home), genesis, 0o644);
+  await replaceFile(pendingGenesisFile(home), genesis, { mode: 0o644 });
   await rename(pendingGenesisFile(home), home.genesisFile);
   await syncDirectory(dirname(home.genesisFile));
 }

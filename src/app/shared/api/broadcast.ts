@@ -1,8 +1,15 @@
 // Ordered messages, and registers.
 
-import { type Digest, isDigest, limits, ok, type PublicKey } from "../../../core/base/index.ts";
+import {
+  type Digest,
+  encodePath,
+  isDigest,
+  limits,
+  ok,
+  type PublicKey,
+} from "../../../core/base/index.ts";
 import { isNatural, type JsonObject } from "../http/index.ts";
-import { type Endpoint, encodePath, type NoParams, query, type Route } from "./endpoint.ts";
+import { type Endpoint, type NoParams, query, type Route } from "./endpoint.ts";
 import { bytesIn, jsonBytesMax, mapObject } from "./parse.ts";
 
 /**

@@ -112,8 +112,3 @@ export function query(fields: Readonly<Record<string, string | number | undefine
   );
   return pairs.length === 0 ? "" : `?${pairs.join("&")}`;
 }
-
-/** Encodes each segment of a path. */
-export function encodePath(path: string): string {
-  return path.split("/").map(encodeURIComponent).join("/");
-}

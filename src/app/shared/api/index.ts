@@ -32,7 +32,6 @@ export {
   call,
   callStreaming,
   type Endpoint,
-  encodePath,
   isMalformed,
   type NoParams,
   probe,

@@ -3,6 +3,7 @@
 import * as v from "valibot";
 import {
   type Digest,
+  encodePath,
   isDigest,
   isPublicKey,
   limits,
@@ -13,7 +14,7 @@ import {
 import type { FaultBudget } from "../../../core/consensus/index.ts";
 import type { Policy } from "../../../core/mirror/index.ts";
 import { type JsonObject, objectsIn } from "../http/index.ts";
-import { type Endpoint, encodePath, type NoParams, query, type Route } from "./endpoint.ts";
+import { type Endpoint, type NoParams, query, type Route } from "./endpoint.ts";
 import {
   field,
   jsonBytesMax,

@@ -1,6 +1,7 @@
 // Trees as static files.
 
-import { type Endpoint, encodePath, type NoParams, type Route } from "./endpoint.ts";
+import { encodePath } from "../../../core/base/index.ts";
+import type { Endpoint, NoParams, Route } from "./endpoint.ts";
 import { jsonBytesMax, mapObject, naturalIn } from "./parse.ts";
 
 /** Returns a file, or the listing of a directory. `path` is `TREE/PATH`, after `@HEIGHT/` for a past state. */

@@ -1,3 +1,5 @@
+import { encodePath } from "../../../core/base/index.ts";
+
 /** What a download link names. */
 export interface LinkParts {
   /** Base URL of a mirror. It may have a path prefix. */
@@ -18,7 +20,7 @@ export function formatLink({ mirror, identity, target = "", height }: LinkParts)
   const { origin, pathname } = new URL(mirror);
   const prefix = pathname.replace(/\/+$/, "").replaceAll("&", "%26");
   const pin = height === undefined ? "" : `/@${height}`;
-  const path = target.split("/").map(encodeURIComponent).join("/").replace(/^%40/, "@");
+  const path = encodePath(target).replace(/^%40/, "@");
   // Otherwise the mirror would decide where its prefix ends and the name of the tree begins.
   const base = prefix === "" ? "" : `&base=${prefix}`;
   return `${origin}${prefix}${pin}/${path}#smalti=${identity}${base}`.replaceAll("'", "%27");

@@ -3,6 +3,7 @@ import { lstat, mkdir, open, readdir, readFile, rename, rm, rmdir } from "node:f
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { parsePath } from "../../../core/mirror/index.ts";
+import { replaceFile } from "../../../io/files/index.ts";
 import {
   type Evidence,
   type PublishedFile,
@@ -185,12 +186,9 @@ export class Staging {
     const current = [...this.#validators].filter(
       ([path]) => this.#kept.has(path) && this.published(path) === undefined,
     );
-    const temporary = join(this.#directory, "unfinished", "validators");
-    const handle = await open(temporary, "w");
-    await handle
-      .writeFile(JSON.stringify(Object.fromEntries(current)))
-      .finally(() => handle.close());
-    await rename(temporary, join(this.#directory, "validators.json"));
+    const file = join(this.#directory, "validators.json");
+    const text = JSON.stringify(Object.fromEntries(current));
+    await replaceFile(file, text, { mode: 0o666, isDurable: false });
     return this.tree;
   }
 

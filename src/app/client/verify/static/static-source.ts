@@ -1,8 +1,14 @@
 import { setMaxListeners } from "node:events";
 import { unescape as unescapePath } from "node:querystring";
-import { BoundedMap, CodedError, type Digest, limits, utf8 } from "../../../../core/base/index.ts";
+import {
+  BoundedMap,
+  CodedError,
+  type Digest,
+  encodePath,
+  limits,
+  utf8,
+} from "../../../../core/base/index.ts";
 import { sha256 } from "../../../../core/crypto/index.ts";
-import { encodePath } from "../../../shared/api/index.ts";
 import { forEachConcurrent, readAhead } from "../../../shared/async/index.ts";
 import {
   type BulkItem,

@@ -5,7 +5,7 @@ import { bytes, encode, list, read } from "../../../../core/codec/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { type Trust, type VerifiedHead, walkHops } from "../../../../core/proof/index.ts";
-import { writeDurably } from "../durable-file.ts";
+import { replaceFile } from "../../../../io/files/index.ts";
 import { fetchHops, type VerifiedHop } from "./epochs.ts";
 
 /** Stores the hops (epoch-change proofs) by which a client reached the newest epoch that it knows. */
@@ -113,6 +113,6 @@ export class HopFile implements HopStore {
 
   async write(hops: readonly Uint8Array[]): Promise<void> {
     await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
-    await writeDurably(this.path, encode([...hops]));
+    await replaceFile(this.path, encode([...hops]));
   }
 }

@@ -17,7 +17,7 @@ import {
 import { epochOf, lineageOf } from "../../../../core/committee/index.ts";
 import { readNote, verifyConsistency } from "../../../../core/crypto/index.ts";
 import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
-import { writeDurably } from "../durable-file.ts";
+import { replaceFile } from "../../../../io/files/index.ts";
 
 /** The newest head that a client has seen. The client rejects older heads as a rollback. */
 export interface HighWaterMark {
@@ -165,7 +165,7 @@ export class MarkFile implements MarkStore {
     await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
     const receipt = mark.receipt && { ...mark.receipt, logRoot: toBase64(mark.receipt.logRoot) };
     const json = { version: 1, ...mark, logRoot: toBase64(logRoot), receipt };
-    await writeDurably(this.path, `${JSON.stringify(json)}\n`);
+    await replaceFile(this.path, `${JSON.stringify(json)}\n`);
   }
 }
 

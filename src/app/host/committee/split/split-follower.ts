@@ -66,7 +66,7 @@ export class SplitFollower implements Service {
       if (storeSplit(store.state, wire)) notifier.notify();
       if (!isMine) return;
       const hops = [...readHops(store.state, network)];
-      await replaceFile(genesisFile, withSplit(genesisText, wire, hops), 0o644);
+      await replaceFile(genesisFile, withSplit(genesisText, wire, hops), { mode: 0o644 });
       await store.state.flushed();
       fatal(new SplitReachedError());
     } catch (error) {

@@ -1,6 +1,7 @@
-import { readFile, rename, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
+import { replaceFile } from "../../../../io/files/index.ts";
 import type { Staging } from "../staging.ts";
 
 /**
@@ -68,7 +69,5 @@ async function read(work: string): Promise<History> {
 }
 
 async function write(work: string, history: History): Promise<void> {
-  const part = `${historyFile(work)}.part`;
-  await writeFile(part, JSON.stringify(history));
-  await rename(part, historyFile(work));
+  await replaceFile(historyFile(work), JSON.stringify(history), { mode: 0o666, isDurable: false });
 }

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { utimes } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Backoff, type Digest } from "../../../../core/base/index.ts";
+import { Backoff, type Digest, encodePath } from "../../../../core/base/index.ts";
 import { readAll } from "../../http/index.ts";
 import {
   type ArchiveRequestOptions,
@@ -303,5 +303,5 @@ function validatorsOf({ headers }: ArchiveResponse): Partial<Validator> {
 
 /** Returns the URL of a path below `base`. */
 export function urlBelow(base: string, path: string): string {
-  return `${base.replace(/\/+$/, "")}/${path.split("/").map(encodeURIComponent).join("/")}`;
+  return `${base.replace(/\/+$/, "")}/${encodePath(path)}`;
 }
