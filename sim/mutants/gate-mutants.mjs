@@ -265,7 +265,7 @@ export const gateMutants = [
     test: "core/pbft/pbft-lost-disk",
   },
   {
-    file: "app/host/content/blob-fetcher.js",
+    file: "app/host/content/source-transfers.js",
     find: 'if (!isNeeded(digest, "best-effort"))',
     put: "if (false)",
     says: "a reader goes on fetching the parts of a file that was taken down",

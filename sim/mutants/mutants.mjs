@@ -1958,8 +1958,8 @@ export const mutants = [
     says: "a client on a slow line leaves every server",
   },
   {
-    file: "app/host/content/blob-fetcher.js",
-    find: "!this.#ranking.isLinkSlow",
+    file: "app/host/content/source-transfers.js",
+    find: "!this.ranking.isLinkSlow",
     put: "true",
     says: "a host on a slow line leaves every source",
   },

@@ -54,8 +54,9 @@ export class NoticeBoard {
    * than one that the client has opened before. Throws ROLLED_BACK if no server has that one.
    */
   static async open(client: MirrorClient, head: VerifiedHead | undefined): Promise<NoticeBoard> {
-    const root = head && (await internalsOf(client).noticesRoot(head));
-    if (root !== undefined && root !== (await client.rootOf(head, noticesTree)))
+    const own = await client.rootOf(head, noticesTree);
+    const root = head && (await internalsOf(client).heads.latestNotices(head, own));
+    if (root !== undefined && root !== own)
       await client.fetchNodes([root]).catch((error: unknown) => {
         if (!(error instanceof NoHonestServerError)) throw error;
         throw new StaleError(

@@ -56,7 +56,7 @@ export class VerifiedView {
 
   /** Returns the newest state. For a pinned height it may be of any age, so that a network that has ended stays readable. */
   async newest(): Promise<VerifiedHead> {
-    this.#newest ??= await internalsOf(this.client).latestHead();
+    this.#newest ??= await internalsOf(this.client).heads.latest();
     return this.#newest.height < this.head.height ? this.head : this.#newest;
   }
 

@@ -107,7 +107,7 @@ export class Exporter {
   }
 
   async #now(head: VerifiedHead): Promise<Moment> {
-    return momentOf(head, await internalsOf(this.#options.client).nowMs());
+    return momentOf(head, await internalsOf(this.#options.client).heads.nowMs());
   }
 
   async #updateNewest(newest: VerifiedHead): Promise<WebRootUpdate> {

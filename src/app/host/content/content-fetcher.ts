@@ -7,7 +7,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import { BlobFetcher, type FetcherDeps } from "./blob-fetcher.ts";
+import { BlobFetcher } from "./blob-fetcher.ts";
 import { ChangeLists } from "./change-lists.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import { type CopySource, filesOf } from "./copy-source.ts";
@@ -27,6 +27,7 @@ import { missingBlobs } from "./missing-blobs.ts";
 import { offeredListBytesMax } from "./offers.ts";
 import { piecesOf } from "./pieces.ts";
 import { requireRoom } from "./room.ts";
+import type { FetcherDeps } from "./source-transfers.ts";
 
 const always = (): boolean => true;
 

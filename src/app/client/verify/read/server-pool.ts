@@ -252,6 +252,26 @@ export class ServerPool {
     const isLate = [...errors.values()].some((error) => hasCode(error, "MIRROR_LATE"));
     throw new NoHonestServerError(description, lies, reasons, isLate);
   }
+
+  /** Sends a hedged request for a small response, so that a hanging server does not delay the result. */
+  small<T>(
+    description: string,
+    attempt: (server: string, options: SmallRequestOptions) => Promise<Result<T>>,
+  ): Promise<T> {
+    const { timeoutMs } = this;
+    return this.first(
+      description,
+      (server, signal) =>
+        attempt(server, { timeoutMs, signal, onProgress: this.timeRequest(server) }),
+      { hedgeMs: smallHedgeMs },
+    );
+  }
+}
+
+interface SmallRequestOptions {
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+  readonly onProgress: () => void;
 }
 
 /** Whether an error concerns the client's own state, so that trying another server cannot help. */
