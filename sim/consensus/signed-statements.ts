@@ -63,7 +63,7 @@ export function lastSignedPosition({ guard, records }: HostRecovery, author: Aut
     const ref = blockOf(record)?.ref;
     return ref?.author === author ? ref.round : 0;
   });
-  return Math.max(guard.place, ...positions);
+  return Math.max(guard.signedUpTo, ...positions);
 }
 
 /**

@@ -162,14 +162,12 @@ export class SimDisk implements FileSystem {
     const write = (parts: readonly Uint8Array[], position: number): Promise<number> =>
       this.#runStep(path, generation, (outcome) => writeAt(content, parts, { position, outcome }));
     return {
-      // biome-ignore lint/complexity/useMaxParams: the port's own signature
       read: async (into, offset, length, position) => {
         if (generation !== this.#generation) return never();
         const available = Math.max(0, Math.min(length, content.size - position));
         content.bytes.copy(into, offset, position, position + available);
         return { bytesRead: available };
       },
-      // biome-ignore lint/complexity/useMaxParams: the port's own signature
       write: async (bytes, offset, length, position) => ({
         bytesWritten: await write([bytes.subarray(offset, offset + length)], position),
       }),

@@ -273,8 +273,8 @@ export const mutants = [
   },
   {
     file: "app/host/store/host-store.js",
-    find: "network.consensus.isVouchedFor(records, { guard: this.#guard.place, self: options.self })",
-    put: "true",
+    find: "network.consensus.isVouchedFor(",
+    put: "(() => true)(",
     says: "a lost log is not noticed",
   },
   {

@@ -151,7 +151,6 @@ interface LaneLayout {
 
 type Point = readonly [number, number];
 
-// biome-ignore lint/complexity/useMaxParams: a line has two ends and a style
 function line([x1, y1]: Point, [x2, y2]: Point, colour: string, thickness: number): string {
   return `<line x1="${x1.toFixed(1)}" y1="${y1}" x2="${x2.toFixed(1)}" y2="${y2}" stroke="${colour}" stroke-width="${thickness}"/>`;
 }

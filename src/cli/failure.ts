@@ -9,7 +9,8 @@ import { exitCodeOf, printStderr } from "./lib/output.ts";
 /** Returns the setting that moves a path which the user did not name. */
 function settingFor(path: string): string | undefined {
   if (path.startsWith(join(tmpdir(), "smalti-"))) return "TMPDIR";
-  const [home, directory] = [join(homeDirectory({}), "/"), join(path, "/")];
+  const home = join(homeDirectory({}), "/");
+  const directory = join(path, "/");
   return directory.startsWith(home) || home.startsWith(directory) ? "--home" : undefined;
 }
 

@@ -1,4 +1,3 @@
-// biome-ignore-all lint/complexity/useMaxParams: the platform's own signatures
 // The little of the platform that ring 1 may name: synchronous, deterministic hashing and signing.
 declare module "node:crypto" {
   interface KeyObject {

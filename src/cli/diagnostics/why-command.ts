@@ -145,10 +145,8 @@ async function compare(
       "USAGE",
       "--before needs the full ids of both updates; list them with: smalti log -o json",
     );
-  const [timelineA, timelineB] = [
-    await fetchTimeline(a, trust.network),
-    await fetchTimeline(b, trust.network),
-  ];
+  const timelineA = await fetchTimeline(a, trust.network);
+  const timelineB = await fetchTimeline(b, trust.network);
   const { relation, chain } = await compareCausally(timelineA, timelineB, trust);
   if (options.output === "json")
     return printJson({ relation, chain, ways: [timelineA, timelineB] });

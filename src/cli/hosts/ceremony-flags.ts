@@ -44,7 +44,8 @@ function participantFlag(
   previous: readonly CeremonyPeer[] = [],
 ): readonly CeremonyPeer[] {
   const at = text.indexOf("@");
-  const [key, http] = [text.slice(0, at), text.slice(at + 1).replace(/\/+$/, "")];
+  const key = text.slice(0, at);
+  const http = text.slice(at + 1).replace(/\/+$/, "");
   if (isPublicKey(key) && /^https?:/.test(http) && URL.canParse(http))
     return [...previous, { key, http }];
   throw new ConfigError("USAGE", `--with takes KEY@http://HOST:PORT, not ${text}`);

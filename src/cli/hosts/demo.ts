@@ -234,7 +234,8 @@ async function showCrash(demo: Demo, directory: string): Promise<void> {
 async function showDishonestReader(demo: Demo): Promise<void> {
   demo.step("One reader lies: r1 flips a bit in every file it serves");
   const lies: Lie[] = [];
-  const [dishonest, honest] = [demo.host("r1").http, demo.host("r0").http];
+  const dishonest = demo.host("r1").http;
+  const honest = demo.host("r0").http;
   const client = demo.client([dishonest, honest], (lie) => lies.push(lie));
   const head = await client.head();
   const leaves = await client.leaves(head, tree);

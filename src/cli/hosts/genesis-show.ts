@@ -23,7 +23,8 @@ export function genesisShowCommand(genesis: Command): void {
 async function show(argument: string | undefined, options: CommonOptions): Promise<void> {
   const file = genesisPath(argument === undefined ? options : { ...options, genesis: argument });
   const network = await loadGenesis(file);
-  const [{ name }, identity] = [network.genesis, network.group];
+  const { name } = network.genesis;
+  const identity = network.group;
   const writers = network.writers.map(({ name, http }) => ({ name, http }));
   const mirror = writers.find(({ http }) => /^https?:/.test(http) && URL.canParse(http))?.http;
   const link = mirror && formatLink({ mirror, identity });

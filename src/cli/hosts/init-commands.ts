@@ -86,7 +86,8 @@ export function advertisedAddresses(
   readonly http: string;
 } {
   const { listen, net, external, netExternal } = options;
-  const [address, http] = [(netExternal ?? net).trim(), (external ?? `http://${listen}`).trim()];
+  const address = (netExternal ?? net).trim();
+  const http = (external ?? `http://${listen}`).trim();
   parseEndpointFlag(listen, "--listen");
   parseEndpointFlag(net, "--net");
   if (options.admin !== undefined) parseEndpointFlag(options.admin, "--admin");

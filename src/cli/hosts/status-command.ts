@@ -91,11 +91,9 @@ const progressEveryMs = 5000;
 /** Waits until all hosts are ready. Returns whether they are. */
 async function waitUntilReady(servers: readonly string[], timeoutMs: number): Promise<boolean> {
   const startMs = performance.now();
-  let [newest, lastReason, nextProgressMs]: [number | undefined, string, number] = [
-    undefined,
-    "",
-    startMs + progressEveryMs,
-  ];
+  let newest: number | undefined;
+  let lastReason: string = "";
+  let nextProgressMs: number = startMs + progressEveryMs;
   for (;;) {
     const rows = await Promise.all(servers.map(statusRow));
     const all = rows.map(({ status }) => status);

@@ -290,7 +290,8 @@ function roundRobinResubmitter(
   servers: readonly string[],
   submitTo: (server: string) => Promise<unknown>,
 ): () => Promise<void> {
-  let [index, lastMs] = [0, Date.now()];
+  let index = 0;
+  let lastMs = Date.now();
   return async () => {
     const next = servers[index % servers.length];
     if (next === undefined || Date.now() < lastMs + resubmitMs) return;
@@ -353,7 +354,8 @@ async function fetchOutcome(
   const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
     requestStatus(trust, server, { id, timeoutMs: 5000, signal }),
   );
-  const [{ state }, decision] = [response, response.settled?.verified];
+  const { state } = response;
+  const decision = response.settled?.verified;
   if (decision?.state !== undefined) await trust.onReceipt?.(decision.state);
   if (decision?.outcome === "published") return { state: "decided", missing: 0, text: "decided" };
   if (decision !== undefined)

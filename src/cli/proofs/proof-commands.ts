@@ -153,7 +153,8 @@ function checkCommand(proof: Command): void {
     if (isConsistency(text)) {
       const checked = checkConsistency(trust, text);
       if (!checked.ok) throw invalidProof(file, checked.error);
-      const [from, to] = [checked.value.older.checkpoint.size, checked.value.newer.checkpoint.size];
+      const from = checked.value.older.checkpoint.size;
+      const to = checked.value.newer.checkpoint.size;
       if (options.output === "json") return printJson({ ok: true, from, to });
       return printLine(
         `${pc.green("valid")}: the log of ${to} leaves begins with the log of ${from} leaves`,

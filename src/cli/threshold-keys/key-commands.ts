@@ -155,7 +155,9 @@ const formatOption = (description: string): Option =>
   new Option("--as <format>", description).choices([...signatureForms]);
 
 /** Timeout of key generation (DKG), delay before the missing writers are named, and poll interval, milliseconds. */
-const [timeoutMs, progressDelayMs, pollMs] = [720_000, 5000, 300];
+const timeoutMs = 720_000;
+const progressDelayMs = 5000;
+const pollMs = 300;
 
 /** Refuses names that no new key can have. `create --allow-absent` also applies to a key that is not finished yet. */
 async function checkNewName(request: KeyRequest, options: CommonOptions): Promise<void> {

@@ -102,7 +102,9 @@ export function fromOpenpgp(bytes: Uint8Array): ImportedPrivateKey | undefined {
 }
 
 function readSecretKey(body: FieldReader): ImportedPrivateKey | undefined {
-  const [version, created, algorithm] = [body.take(1), body.take(4), body.take(1)];
+  const version = body.take(1);
+  const created = body.take(4);
+  const algorithm = body.take(1);
   if (version[0] !== 4 || algorithm[0] !== openpgp.eddsa) return undefined;
   const curve = body.take(body.take(1)[0] ?? 0);
   const readMpi = (): Uint8Array => body.take(Math.ceil(readBigEndian(body.take(2)) / 8));

@@ -103,7 +103,8 @@ function readRuleFile(file: string): readonly string[] {
 
 /** Reads until the buffer is full, since the file may be an endless pipe. Returns the number of bytes. */
 function readInto(buffer: Buffer, file: string): number {
-  let [descriptor, length] = [0, 0];
+  let descriptor = 0;
+  let length = 0;
   try {
     if (file !== "-") descriptor = openSync(file, "r");
     for (let read = 1; read > 0 && length < buffer.length; length += read)

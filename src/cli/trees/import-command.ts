@@ -201,7 +201,8 @@ async function withProgress(
   fetch: (progress: ImportProgress) => Promise<string>,
 ): Promise<string> {
   const bar = progressBar("fetching", "bytes");
-  let [files, bytes] = [0, 0];
+  let files = 0;
+  let bytes = 0;
   const directory = await fetch({
     onFile: () => {
       files++;

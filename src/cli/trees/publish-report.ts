@@ -163,7 +163,9 @@ export async function printPlan(plan: StreamedPlan, options: CommonOptions): Pro
   async function* pathsOf(kind: ChangeKind): AsyncGenerator<string> {
     if (plan.counts[kind] > 0) for await (const { path } of plan.changes(kind)) yield path;
   }
-  const [added, changed, deleted] = [pathsOf("added"), pathsOf("changed"), pathsOf("deleted")];
+  const added = pathsOf("added");
+  const changed = pathsOf("changed");
+  const deleted = pathsOf("deleted");
   if (options.output === "json")
     return printJsonStream({ tree, baseHeight, added, changed, deleted, kept, ...omissions.json });
   for await (const path of added) printLine(pc.green(`A ${path}`));

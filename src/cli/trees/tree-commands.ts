@@ -78,7 +78,6 @@ export function diffCommand(program: Command): void {
   ).action(diff);
 }
 
-// biome-ignore lint/complexity/useMaxParams: three arguments of the command line and its options
 async function diff(
   tree: string,
   a: string,

@@ -47,7 +47,8 @@ function hasSurplusLines(
 }
 
 function hasSurplusNodes({ body, nodes }: StateProof, requested: string): boolean {
-  const [state, path] = [decodeStateBody(body), receiptFilePath(requested)];
+  const state = decodeStateBody(body);
+  const path = receiptFilePath(requested);
   if (!state.ok || path === undefined) return false;
   const used = new Set<string>();
   const isReadable = (node: Uint8Array): boolean => Boolean(used.add(nodeDigest(node)));

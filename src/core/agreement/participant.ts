@@ -213,7 +213,8 @@ export class CeremonyParticipant {
   #verifyProof(received: ProvenValue): ProvenValue | undefined {
     const { keys, faults } = this.#ceremony;
     const { value } = received;
-    const [subject, valueDigest] = [value.sender, sha256(value.bytes)];
+    const subject = value.sender;
+    const valueDigest = sha256(value.bytes);
     const relays = this.#verifier.validSignatures(received.relays, {
       kind: "relay",
       subject,

@@ -192,7 +192,8 @@ export class PeerView {
 /** Whether `challenger` wins a slot against `incumbent`. */
 function outranks(challenger: Candidate, incumbent: Candidate, slot: number): boolean {
   if (challenger.record.key === incumbent.record.key) return true;
-  const [rank, incumbentRank] = [challenger.byLocation[slot] ?? 0, incumbent.byLocation[slot] ?? 0];
+  const rank = challenger.byLocation[slot] ?? 0;
+  const incumbentRank = incumbent.byLocation[slot] ?? 0;
   return rank === incumbentRank
     ? (challenger.byKey[slot] ?? 0) < (incumbent.byKey[slot] ?? 0)
     : rank < incumbentRank;

@@ -68,7 +68,8 @@ export class SuperSeeder {
     const start = this.#random.below(count);
     for (let i = 0; i < count && bytesLeft > 0; i++) {
       const piece = (start + i) % count;
-      const [total, atOrigin] = [this.#offerCounts[piece] ?? 0, originCounts[piece] ?? 0];
+      const total = this.#offerCounts[piece] ?? 0;
+      const atOrigin = originCounts[piece] ?? 0;
       assert(atOrigin <= total, "an origin has no more copies than were given");
       // One origin gets at most half of the copies, however many identities it uses.
       const isWithinLimit = total < copiesMax && atOrigin < Math.ceil(copiesMax / 2);

@@ -125,7 +125,6 @@ export function require(condition: boolean, what: string): asserts condition {
 }
 
 /** Decodes canonical bytes and reads them by a shape. Error codes: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS. */
-// biome-ignore lint/complexity/useMaxParams: a bound for the few values that may be long
 export function read<T>(
   encoded: Uint8Array,
   shape: Shape<T>,

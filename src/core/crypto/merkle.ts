@@ -121,7 +121,8 @@ export function frontierBefore(
   proof: readonly Uint8Array[],
 ): Frontier {
   const hashes: Uint8Array[] = [];
-  let [start, end] = [0, size];
+  let start = 0;
+  let end = size;
   for (const sibling of proof.toReversed()) {
     const split = start + splitPoint(end - start);
     if (index < split) end = split;
@@ -152,7 +153,9 @@ export function rootFromInclusionProof(
   proof: readonly Uint8Array[],
 ): Uint8Array | undefined {
   if (leaf.index < 0 || leaf.index >= size) return undefined;
-  let [node, last, hash] = [leaf.index, size - 1, leaf.hash];
+  let node = leaf.index;
+  let last = size - 1;
+  let hash = leaf.hash;
   for (const sibling of proof) {
     if (last === 0) return undefined;
     if (node % 2 === 1 || node === last) {
@@ -174,7 +177,9 @@ export function rootFromInclusionProof(
 export function consistencyProof(from: number, to: number, read: HashReader): Uint8Array[] {
   assert(from > 0 && from <= to, "the older size is in the log");
   const path: Uint8Array[] = [];
-  let [start, end, isWholeSubtree] = [0, to, true];
+  let start = 0;
+  let end = to;
+  let isWholeSubtree = true;
   while (from !== end) {
     const split = start + splitPoint(end - start);
     if (from <= split) {
@@ -200,12 +205,14 @@ export function verifyConsistency(
 ): boolean {
   if (older.size === newer.size) return proof.length === 0 && equalBytes(older.root, newer.root);
   if (older.size <= 0 || older.size > newer.size) return false;
-  let [node, last] = [older.size - 1, newer.size - 1];
+  let node = older.size - 1;
+  let last = newer.size - 1;
   while (node % 2 === 1) [node, last] = [Math.floor(node / 2), Math.floor(last / 2)];
   const hashes = node === 0 ? [older.root, ...proof] : [...proof];
   const first = hashes.shift();
   if (first === undefined) return false;
-  let [oldRoot, newRoot] = [first, first];
+  let oldRoot = first;
+  let newRoot = first;
   for (const hash of hashes) {
     if (last === 0) return false;
     if (node % 2 === 1 || node === last) {

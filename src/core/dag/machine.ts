@@ -249,7 +249,8 @@ export class DagMachine {
     const { author, round } = incoming.ref;
     assert(existing.ref.author === author && existing.ref.round === round, "twins share a slot");
     assert(existing.ref.digest !== incoming.ref.digest, "a block is not its own twin");
-    const [first, second] = [existing.signed, incoming.signed];
+    const first = existing.signed;
+    const second = incoming.signed;
     this.#effects.push({ type: "equivocation", first, second, author, round });
   }
 

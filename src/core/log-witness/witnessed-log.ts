@@ -58,7 +58,8 @@ export function verifyWitnessedLog(
   if (typeof checkpoint !== "string" || !Array.isArray(proof) || proof.length > 64)
     return undefined;
   const cosigned = findCosignature(checkpoint, expected);
-  const [bytes, hashes] = [decodeBase64(leaf), proof.map(decodeBase64)];
+  const bytes = decodeBase64(leaf);
+  const hashes = proof.map(decodeBase64);
   if (cosigned === undefined || hashes.some(({ length }) => length !== 32)) return undefined;
   const { size, root } = cosigned.checkpoint;
   if (

@@ -127,7 +127,8 @@ class LastChanges {
   }
 
   #entries(hashed: string): Iterable<SnapshotEntry> {
-    const [start, end] = [stateKeys.history(hashed, 0), stateKeys.history(hashed, 2 ** 47)];
+    const start = stateKeys.history(hashed, 0);
+    const end = stateKeys.history(hashed, 2 ** 47);
     return this.#store.range({ start, end });
   }
 }

@@ -131,7 +131,8 @@ function isProgressReadable({
 function changedPart(before: MirrorState, after: MirrorState): MirrorState {
   const part: Record<keyof MirrorState, unknown> = { ...blankState };
   for (const field of Object.keys(after) as (keyof MirrorState)[]) {
-    const [old, current] = [before[field], after[field]];
+    const old = before[field];
+    const current = after[field];
     // The encoding of a scalar may depend on another one.
     if (old === current && typeof current === "object") continue;
     // A map that is too large stays whole, so that the codec refuses it.

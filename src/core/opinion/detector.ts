@@ -240,7 +240,8 @@ function phiAt(y: number): number {
 /** Standard deviations at which φ reaches a threshold. Bisects, since φ is monotonic. */
 function deviationsAt(phi: number): number {
   assert(phi > 0, "a threshold is positive");
-  let [low, high] = [0, 40];
+  let low = 0;
+  let high = 40;
   for (let i = 0; i < 50; i++) {
     const middle = (low + high) / 2;
     if (phiAt(middle) < phi) low = middle;

@@ -209,7 +209,8 @@ export class Requests {
   }
 
   #assertInvariants(): void {
-    const [first, last] = [this.#sent[0], this.#sent.at(-1)];
+    const first = this.#sent[0];
+    const last = this.#sent.at(-1);
     const ordered = this.#ordered[this.#self] ?? 0;
     const end = ordered + this.#sent.length;
     assert(

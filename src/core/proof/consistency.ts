@@ -53,7 +53,8 @@ export function readConsistency(text: string): Result<ConsistencyProof> {
   const validHashes = hashes.filter((hash) => hash?.length === 32) as Uint8Array[];
   if (validHashes.length !== hashes.length || validHashes.length > hashesMax)
     return fail("MALFORMED_PROOF", "a hash is not 32 bytes of base64");
-  const [older, newer] = [`${oldBody}\n\n${oldLines}\n`, `${newBody}\n\n${newLines}`];
+  const older = `${oldBody}\n\n${oldLines}\n`;
+  const newer = `${newBody}\n\n${newLines}`;
   return ok({ older, newer, hashes: validHashes, hops });
 }
 
@@ -75,7 +76,8 @@ export function checkConsistency(initialTrust: Trust, text: string): Result<Cons
   if (!older.ok) return older;
   const newer = verifyCertified(trust, proof.value.newer);
   if (!newer.ok) return newer;
-  const [before, after] = [older.value.checkpoint, newer.value.checkpoint];
+  const before = older.value.checkpoint;
+  const after = newer.value.checkpoint;
   if (!verifyConsistency(before, after, proof.value.hashes))
     return fail(
       "INCONSISTENT",

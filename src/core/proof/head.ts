@@ -211,7 +211,8 @@ function verifyBuilders(
   const leafIndex = Number(receipt["leafIndex"]) - 1;
   const proven = verifyLeaf(trust, { checkpoint: receipt["checkpoint"], leafIndex, leaf, proof });
   if (!proven.ok) return proven;
-  const [logged, builders] = [proven.value.leaf, keys.map((key) => PublicKey(key))];
+  const logged = proven.value.leaf;
+  const builders = keys.map((key) => PublicKey(key));
   return logged.kind === "change" && logged.id === buildersDigest(id, builders)
     ? ok({ builders })
     : fail("WRONG_PROOF", "the builders are not those in the log");

@@ -44,7 +44,8 @@ function verifySkip(network: Network, entry: Json, checkpoint: Checkpoint): Resu
   const { leafIndex, leaf, proof } = entry;
   if (typeof leafIndex !== "number" || !Array.isArray(proof) || proof.length > 64)
     return fail("MALFORMED_PROOF", "a skip lacks its leafIndex or proof");
-  const [bytes, hashes] = [decodeBase64(leaf), proof.map(decodeBase64)];
+  const bytes = decodeBase64(leaf);
+  const hashes = proof.map(decodeBase64);
   if (hashes.some(({ length }) => length !== 32))
     return fail("MALFORMED_PROOF", "a proof hash is not 32 bytes of base64");
   if (!verifyInclusion({ hash: leafHash(bytes), index: leafIndex }, checkpoint, hashes))

@@ -101,10 +101,8 @@ function squareSystem(
           .filter(isUsable)
           .sort((a, b) => cost(a) - cost(b))
           .slice(0, count);
-      const [chosenRows, chosenColumns] = [
-        cheapest(lines.rows, rows),
-        cheapest(lines.columns, columns),
-      ];
+      const chosenRows = cheapest(lines.rows, rows);
+      const chosenColumns = cheapest(lines.columns, columns);
       if (chosenRows.length < rows || chosenColumns.length < columns) return undefined;
       const chosen = [...new Set([...chosenRows, ...chosenColumns].flat())];
       assert(chosen.length === size, "every quorum has the same size");

@@ -37,7 +37,8 @@ export class Probe {
   }
 
   #choose(): readonly number[] | undefined {
-    const [avoid, prefer] = [this.#unresponsive, this.#responders];
+    const avoid = this.#unresponsive;
+    const prefer = this.#responders;
     return this.#system.choose({ order: this.#order, avoid, prefer });
   }
 

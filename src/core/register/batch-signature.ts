@@ -100,7 +100,8 @@ function provenRoot(message: Uint8Array, signature: Uint8Array): Uint8Array | un
   const isWellFormed =
     rest.length >= 4 && rest.length % 32 === 4 && signature.length <= signatureBytesMax;
   if (!isWellFormed) return undefined;
-  const [index, size] = [readBigEndian(rest.subarray(0, 2)), readBigEndian(rest.subarray(2, 4))];
+  const index = readBigEndian(rest.subarray(0, 2));
+  const size = readBigEndian(rest.subarray(2, 4));
   const hashes = Array.from({ length: (rest.length - 4) / 32 }, (_, i) =>
     rest.subarray(4 + 32 * i, 36 + 32 * i),
   );

@@ -40,7 +40,8 @@ export const recordShape: Shape<RegisterRecord> = (value, what) => {
 
 /** Whether two copies of a record agree in every signature, so that one is valid if the other is. */
 export function isSameCopy(a: RegisterRecord, b: RegisterRecord): boolean {
-  const [first, second] = [a.consents, b.consents];
+  const first = a.consents;
+  const second = b.consents;
   return (
     a.id === b.id &&
     equalBytes(a.signature, b.signature) &&

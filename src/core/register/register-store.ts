@@ -73,7 +73,9 @@ export interface StoredHeader {
   readonly at: Timestamp;
 }
 
-const [idBytes, timeBytes, keyBytes] = [32, 6, 32];
+const idBytes = 32;
+const timeBytes = 6;
+const keyBytes = 32;
 /** The last byte is reserved. */
 const headerBytes = idBytes + timeBytes + keyBytes + 1;
 assert(timestampMax < 256 ** timeBytes, "every timestamp fits a header");
@@ -201,7 +203,6 @@ export class RegisterStore {
   }
 
   /** Writes one entry and charges it to `client`. The replaced entry was charged to `previousClient`. */
-  // biome-ignore lint/complexity/useMaxParams: a key, its value, and the two accounts
   #put(
     key: string,
     client: PublicKey,

@@ -97,7 +97,6 @@ export class Executor {
   /** Execution of the first queued batch, in progress. None of its effects are visible until it completes. */
   #inProgress: Executing<Executed> | undefined;
 
-  // biome-ignore lint/complexity/useMaxParams: the time slice is there for tests
   constructor(
     state: MirrorState,
     config: MirrorConfig,

@@ -12,7 +12,7 @@ import type { CertifiedPoint, JoinRecord } from "./splitting.ts";
 /** Content of the guard file, the last-signed record. It is durable before a signature is sent (`dag.md` §2, §12). */
 export interface Guard {
   /** The highest position, a round or a sequence number, at which the host signed for the consensus algorithm. */
-  readonly place: number;
+  readonly signedUpTo: number;
   readonly checkpoint: CosignGuard;
   /** The split in which this host joined another group, if any. */
   readonly joined?: JoinRecord | undefined;

@@ -104,7 +104,8 @@ function joinChosenSide(
     const others = side.filter((member) => member !== self);
     return side === chosenSide ? [...others, self].sort((a, b) => a - b) : others;
   };
-  const [first, second] = [adjust(sides[0]), adjust(sides[1])];
+  const first = adjust(sides[0]);
+  const second = adjust(sides[1]);
   const largest = Math.max(first.length, second.length);
   if (largest < network.quorum && Math.min(first.length, second.length) > 0)
     return ok([first, second]);

@@ -313,7 +313,8 @@ export class Splitting {
         body: splitBody(signedPlan.plan, sideOf(signedPlan.plan, author) ?? 0),
         signature: signed,
       });
-      const [first, second] = [signedBody(other, earlier), signedBody(state, signature)];
+      const first = signedBody(other, earlier);
+      const second = signedBody(state, signature);
       assert(first.body !== second.body, "a writer that signed twice joined two groups");
       const { size } = state.plan.parent;
       const evidence: Evidence = { kind: "double-split", author, size, first, second };

@@ -47,7 +47,7 @@ export function createConsensus(options: WriterOptions, spreading: FrameRelay): 
     verifier,
     pacing,
     records,
-    guard: guard.place,
+    guard: guard.signedUpTo,
     maySign,
     hasLeft: guard.joined !== undefined,
     seed,

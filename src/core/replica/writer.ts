@@ -61,7 +61,8 @@ export class WriterHost {
   constructor(options: WriterOptions) {
     this.#options = options;
     const { author: self, network, seed, spreading = { mode: "direct" } } = options;
-    const [writers, random] = [network.writers.length, new Prng(seed ^ 0x5bead)];
+    const writers = network.writers.length;
+    const random = new Prng(seed ^ 0x5bead);
     this.#spreading = new FrameRelay({ self, writers, random, ...spreading });
     this.#consensus = createConsensus(options, this.#spreading);
     this.#replica = new Replica(options);

@@ -101,7 +101,8 @@ export class FrostSigning {
 
   /** Computes one signer's signature share. */
   signShare(index: number, share: bigint, { hiding, binding }: Nonces): Uint8Array {
-    const [factor, weight] = [this.#bindingFactors.get(index), this.#weights.get(index)];
+    const factor = this.#bindingFactors.get(index);
+    const weight = this.#weights.get(index);
     assert(factor !== undefined && weight !== undefined, "the index is that of a signer");
     const keyTerm = scalars.multiply(scalars.multiply(weight, share), this.#challenge);
     const nonceTerm = scalars.add(hiding, scalars.multiply(binding, factor));
@@ -111,7 +112,8 @@ export class FrostSigning {
   /** Verifies a signature share. `share` is the signer's verification share: its secret share times the generator. */
   verifyShare(index: number, signatureShare: Uint8Array, share: Element): boolean {
     const signer = this.#signers.get(index);
-    const [factor, weight] = [this.#bindingFactors.get(index), this.#weights.get(index)];
+    const factor = this.#bindingFactors.get(index);
+    const weight = this.#weights.get(index);
     if (signer === undefined || factor === undefined || weight === undefined) return false;
     const left = publicSum([[groupGenerator, scalars.from(signatureShare)]]);
     const right = publicSum([

@@ -92,7 +92,8 @@ function dealingEquations(
 ): readonly Equation[] | undefined {
   const equations: Equation[] = [...constraints];
   for (const [i, { ephemeralKey, ciphertext }] of shares.entries()) {
-    const [ephemeral, encrypted] = [readElement(ephemeralKey), readElement(ciphertext)];
+    const ephemeral = readElement(ephemeralKey);
+    const encrypted = readElement(ciphertext);
     const key = elementOfKey(holders.keys[i] ?? ("" as PublicKey));
     if (ephemeral === undefined || encrypted === undefined || key === undefined) return undefined;
     const ephemeralSecret = (secrets: readonly bigint[]): bigint =>
@@ -219,10 +220,8 @@ export function isPvssDealingValid(
 
 /** A decrypted share as a constant term: the ciphertext minus the holder's secret scalar times the ephemeral key. */
 function shareTerm(share: EncryptedShare, key: PublicKey): ConstantTerm | undefined {
-  const [ephemeralKey, ciphertext] = [
-    readElement(share.ephemeralKey),
-    readElement(share.ciphertext),
-  ];
+  const ephemeralKey = readElement(share.ephemeralKey);
+  const ciphertext = readElement(share.ciphertext);
   const element = elementOfKey(key);
   if (ephemeralKey === undefined || ciphertext === undefined || element === undefined)
     return undefined;

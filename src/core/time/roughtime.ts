@@ -97,7 +97,8 @@ function decodeFields(message: Uint8Array | undefined): Fields | undefined {
   if (message === undefined || count < 1 || count > tagsMax || message.length < 8 * count)
     return undefined;
   const fields: Record<string, Uint8Array> = {};
-  let [previousTag, start] = [-1, 8 * count];
+  let previousTag = -1;
+  let start = 8 * count;
   for (let i = 0; i < count; i++) {
     const tag = uint32At(message, 4 * (count + i));
     const end = i === count - 1 ? message.length : 8 * count + uint32At(message, 4 * (i + 1));
@@ -156,7 +157,9 @@ export function delegate(
     spelling = "rfc",
   }: { readonly sinceS: number; readonly endS: number; readonly spelling?: ContextSpelling },
 ): Delegation {
-  const [PUBK, MINT, MAXT] = [fromHex(signer.publicKey), timestamp(sinceS), timestamp(endS)];
+  const PUBK = fromHex(signer.publicKey);
+  const MINT = timestamp(sinceS);
+  const MAXT = timestamp(endS);
   const DELE = encodeFields({ PUBK, MINT, MAXT });
   const SIG = owner.sign(concatBytes([contexts[spelling].delegation, DELE]));
   return { key: owner.publicKey, signer, certificate: encodeFields({ SIG, DELE }), endS, spelling };
@@ -237,7 +240,8 @@ export function readTime(
     );
   if (!isSigned) return fail("BAD_SIGNATURE", "the time is not signed by this host");
   const { RADI, MIDP, ROOT, MSEC } = decodeFields(SREP) ?? {};
-  const [atS, radius] = [readTimestamp(MIDP), uint32At(RADI)];
+  const atS = readTimestamp(MIDP);
+  const radius = uint32At(RADI);
   const isInTime = atS >= delegated.sinceS && atS <= delegated.endS;
   const root = batchRoot(requestLeaf(expected.request), { path: PATH, index: uint32At(INDX) });
   const coversRequest = root !== undefined && ROOT !== undefined && equalBytes(root, ROOT);
@@ -254,7 +258,8 @@ function batchRoot(
     index,
   }: { readonly path?: Uint8Array | undefined; readonly index: number },
 ): Uint8Array | undefined {
-  let [hash, rest] = [leaf, index];
+  let hash = leaf;
+  let rest = index;
   for (let at = 0; at < path.length; at += 32) {
     const node = path.subarray(at, at + 32);
     const pair = rest % 2 === 0 ? [hash, node] : [node, hash];

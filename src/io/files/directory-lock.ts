@@ -47,7 +47,8 @@ export function lockOpenFile({ fd }: FileHandle): "locked" | "busy" | "unsupport
 
 /** A file that root created would keep the directory's owner out. */
 async function giveToOwner(file: FileHandle, directory: string): Promise<void> {
-  const [{ uid, gid }, own] = [await stat(directory), await file.stat()];
+  const { uid, gid } = await stat(directory);
+  const own = await file.stat();
   // A container may lack the capability.
   if (own.uid === 0 && uid !== 0 && own.nlink === 1)
     await file.chown(uid, gid).catch(() => undefined);

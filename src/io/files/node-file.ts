@@ -29,7 +29,6 @@ export class NodeFile implements OpenFile {
     this.#handle = handle;
   }
 
-  // biome-ignore lint/complexity/useMaxParams: the port's own signature
   read(
     into: Uint8Array,
     offset: number,
@@ -39,7 +38,6 @@ export class NodeFile implements OpenFile {
     return this.#handle.read(into, offset, length, position);
   }
 
-  // biome-ignore lint/complexity/useMaxParams: the port's own signature
   write(
     bytes: Uint8Array,
     offset: number,

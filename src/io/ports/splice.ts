@@ -74,7 +74,8 @@ export async function* fillExtents(
   literals: AsyncIterable<Uint8Array>,
   copy: (start: number, end: number) => AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
-  let [next, wanted] = [0, 0];
+  let next = 0;
+  let wanted = 0;
   async function* copyUntilLiteral(): AsyncGenerator<Uint8Array> {
     while (wanted === 0) {
       const { length, baseAt }: Extent = extents[next++] ?? { length: Number.POSITIVE_INFINITY };

@@ -97,7 +97,8 @@ export class FileBlobSuspects implements BlobSuspects {
     { isForced = false }: { readonly isForced?: boolean } = {},
   ): Promise<boolean> {
     const { index, erasure } = this.#deps;
-    const [entry, startedMs] = [index.lookup(digest), performance.now()];
+    const entry = index.lookup(digest);
+    const startedMs = performance.now();
     if (entry?.state !== "suspect") return entry?.state === "stored";
     if (!isForced && startedMs < (this.#pausedUntilMs.get(digest) ?? 0)) return false;
     const { location } = entry;

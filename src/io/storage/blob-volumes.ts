@@ -17,7 +17,8 @@ import { segmentName } from "./record-log.ts";
 const parts = ["large", "packs"] as const;
 const idName = ".volume";
 /** State-store keys: the ids at the last start, and a flag that is set until erasures are repeated. */
-const [idsKey, changedKey] = ["meta/volumes", "meta/volumes-changed"];
+const idsKey = "meta/volumes";
+const changedKey = "meta/volumes-changed";
 
 interface Identity {
   readonly id: string;
@@ -51,10 +52,8 @@ export class BlobVolumes {
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
     }
-    const [before, now] = [
-      state.get(idsKey),
-      Buffer.from([...ids.values()].map(({ id }) => id).join()),
-    ];
+    const before = state.get(idsKey);
+    const now = Buffer.from([...ids.values()].map(({ id }) => id).join());
     if (ids.size === parts.length && (before === undefined || !now.equals(before))) {
       state.write([[idsKey, now]], before === undefined ? [] : [[changedKey, new Uint8Array(1)]]);
       await state.flushed();
@@ -111,7 +110,8 @@ export async function removeVolumeIds(directory: string): Promise<void> {
 
 /** Throws STORAGE_DATA_LOST if a part of a blob store that was open before looks like a mount point without its volume. */
 export async function refuseUnmountedBlobs(directory: string): Promise<void> {
-  const [packs, large] = [join(directory, "packs"), join(directory, "large")];
+  const packs = join(directory, "packs");
+  const large = join(directory, "large");
   const names = await listIfPresent(packs);
   if (!names.some(isSegmentName)) throw unmountedError(packs, segmentName(0));
   const isOwn = (name: string): boolean => name === idName || /^[0-9a-f]{2}/.test(name);

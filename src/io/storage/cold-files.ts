@@ -367,10 +367,8 @@ export class ColdFiles {
   async checkRoom(): Promise<void> {
     await this.cache.remeasure();
     const { freeBytes, reserveBytes } = diskSpace(this.#directory);
-    const [needed, room] = [
-      this.#index.totals.bytes - this.cache.localBytes,
-      freeBytes - reserveBytes,
-    ];
+    const needed = this.#index.totals.bytes - this.cache.localBytes;
+    const room = freeBytes - reserveBytes;
     if (needed > 0 && needed > room)
       throw new DiskFullError(
         `the content in the bucket needs ${bytesText(needed)}, and the disk has room for ${bytesText(Math.max(0, room))}; add space, or stay there: smalti blobs migrate s3`,

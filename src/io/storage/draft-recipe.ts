@@ -126,7 +126,8 @@ export class DraftRecipe {
    * base.
    */
   async moveTo(path: string): Promise<void> {
-    const [from, to] = [recipeFiles(this.#options.path), recipeFiles(path)];
+    const from = recipeFiles(this.#options.path);
+    const to = recipeFiles(path);
     await rm(to.recipe, { force: true });
     await rename(from.base, to.base);
     await syncDirectory(dirname(path));

@@ -66,7 +66,8 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   }
 
   async #hasWholeRecords(name: string, size: number): Promise<boolean> {
-    const [segment, reader] = [packNumber(name), this.#packs.reader()];
+    const segment = packNumber(name);
+    const reader = this.#packs.reader();
     for (let offset = 0; offset < size; ) {
       const record = await reader.read({ segment, offset });
       if (record === undefined) return false;

@@ -271,7 +271,8 @@ function* inGroups(
   segments: readonly SparseSegment[],
   usage: ReadonlyMap<number, Usage>,
 ): Generator<readonly SparseSegment[]> {
-  let [group, total]: [SparseSegment[], number] = [[], 0];
+  let group: SparseSegment[] = [];
+  let total: number = 0;
   for (const one of segments) {
     const count = usage.get(one.segment)?.count ?? 0;
     if (group.length > 0 && total + count > collectedMax) {

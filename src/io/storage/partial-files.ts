@@ -89,7 +89,8 @@ export class PartialFiles implements Disposables {
 
   async *#list(): AsyncGenerator<PartialFile> {
     for (const name of (await readdir(this.directory).catch(ignoreAbsent)) ?? []) {
-      const [path, digest] = [join(this.directory, name), name.slice(0, 64)];
+      const path = join(this.directory, name);
+      const digest = name.slice(0, 64);
       const stats = await stat(path).catch(ignoreAbsent);
       if (stats !== undefined && isDigest(digest))
         yield { digest, path, allocatedBytes: 512 * stats.blocks, mtimeMs: stats.mtimeMs };

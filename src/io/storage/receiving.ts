@@ -20,7 +20,9 @@ export async function writeReceived(
 ): Promise<number> {
   const { digest, size, offset } = target.blob;
   const buffer = Buffer.allocUnsafe(Math.max(0, Math.min(ioBytes, size - offset)));
-  let [position, buffered, flushedMs] = [offset, 0, performance.now()];
+  let position = offset;
+  let buffered = 0;
+  let flushedMs = performance.now();
   const flush = async (): Promise<void> => {
     const block = buffer.subarray(0, buffered);
     [buffered, flushedMs] = [0, performance.now()];

@@ -10,7 +10,9 @@ import type { BlobFile } from "./checksums.ts";
 const version = 1;
 const extentsMax = 1024;
 /** Sizes in bytes of the header (version and count), of an extent (length and offset), and of the checksum. */
-const [headerBytes, extentBytes, crcBytes] = [3, 12, 4];
+const headerBytes = 3;
+const extentBytes = 12;
+const crcBytes = 4;
 /** Most new bytes in a recipe. The transfer of a recipe cannot be resumed, unlike that of a whole file. */
 const middleBytesMax = 16 * 1024 * 1024;
 /** The bytes shared with the base must be at least this fraction of both the blob and the base. */
@@ -28,7 +30,8 @@ export function sliceExtents(
   const slices: (Extent & { readonly at: number })[] = [];
   let next = 0;
   for (const { length, baseAt } of extents) {
-    const [first, at] = [next, Math.max(start, next)];
+    const first = next;
+    const at = Math.max(start, next);
     next += length;
     const overlap = Math.min(end, next) - at;
     if (overlap > 0)
@@ -132,7 +135,6 @@ export class RecipeFile implements BlobFile {
     }
   }
 
-  // biome-ignore lint/complexity/useMaxParams: those of a file handle
   async read(
     buffer: Buffer,
     offset: number,

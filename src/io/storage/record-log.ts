@@ -213,7 +213,9 @@ export class FileRecordLog implements RecordLog {
   }
 
   async #writeBuffer({ handle, path }: LogSegment): Promise<void> {
-    const [buffer, offset, length] = [this.#buffer, this.#bufferedFrom, this.#buffered];
+    const buffer = this.#buffer;
+    const offset = this.#bufferedFrom;
+    const length = this.#buffered;
     [this.#buffer, this.#bufferedFrom, this.#buffered] = [[], offset + length, 0];
     try {
       const end = await writeFully(handle, buffer, offset);
@@ -257,7 +259,8 @@ export class FileRecordLog implements RecordLog {
     positions: readonly Position[],
     sizes: readonly number[],
   ): Promise<(Uint8Array | undefined)[]> {
-    const [first, last] = [positions[0], positions.at(-1)];
+    const first = positions[0];
+    const last = positions.at(-1);
     const segment = first && this.#segments[first.segment];
     if (first === undefined || last === undefined || segment === undefined) return [];
     const end = last.offset + headBytes + (sizes.at(-1) ?? 0);

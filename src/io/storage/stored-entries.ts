@@ -61,7 +61,8 @@ export class StoredEntries {
   }
 
   #mayHaveDirect({ start, end }: KeyRange): boolean {
-    const [space, hash] = [spaceOf(start), rangeHash(start, end)];
+    const space = spaceOf(start);
+    const hash = rangeHash(start, end);
     return hash === undefined || !(space in this.#spaces) || this.#direct.mayContain(space, hash);
   }
 

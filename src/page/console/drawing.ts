@@ -36,7 +36,8 @@ function drawSlot(slot: Slot, votes: Votes, { x, y, size }: Point & { size: numb
   const className = decision === undefined ? "yet" : decision.kind === "commit" ? "yes" : "no";
   const inset = className === "no" ? 0.75 : 0;
   const side = Math.max(1, size - 2 * inset);
-  const [left, top] = [x - half + inset, y - half + inset];
+  const left = x - half + inset;
+  const top = y - half + inset;
   return [svgElement("rect", { class: className, x: left, y: top, width: side, height: side })];
 }
 
@@ -67,7 +68,8 @@ export function drawOverview(svg: SVGElement, votes: Votes, selected: Decision):
 }
 
 /** Height of the label row above the band, and minimum distance between two labels. */
-const [labelsHeight, labelSpacing] = [18, 64];
+const labelsHeight = 18;
+const labelSpacing = 64;
 
 /** Labels the rounds in which heights were published. */
 function drawLabels(
@@ -107,7 +109,10 @@ export function drawDetail(
   },
 ): void {
   const { votes, selected, names, title } = options;
-  const [left, top, height, size] = [40, 40, 44, 24];
+  const left = 40;
+  const top = 40;
+  const height = 44;
+  const size = 24;
   const columns = Math.max(3, Math.min(6, Math.floor((svg.clientWidth - left) / 84)));
   const width = (svg.clientWidth - left) / columns;
   const first = Math.max(votes.rounds[0] ?? 1, selected.slot.round - 1);
@@ -120,7 +125,8 @@ export function drawDetail(
   const edges = lines
     .sort((a, b) => a.rank - b.rank)
     .map(({ from, to, rank }) => {
-      const [a, b] = [position(from), position(to)];
+      const a = position(from);
+      const b = position(to);
       const kind = ["ref", "seen", "vote"][rank] ?? "ref";
       return svgElement("line", { class: kind, x1: a.x, y1: a.y, x2: b.x, y2: b.y });
     });

@@ -31,7 +31,8 @@ interface LocalFile {
 type IsSuperseded = () => boolean;
 
 /** Locations used from each host, and the timeout of a lookup: the first lookup makes a host index its files. */
-const [locationsMax, indexingMs] = [10, 25_000];
+const locationsMax = 10;
+const indexingMs = 25_000;
 
 /** Sets up the form that verifies files. `view` returns the network as the page last saw it. */
 export function startFileCheck(view: () => NetworkView | undefined): void {

@@ -37,7 +37,8 @@ async function provesDifferentPrefix(
   const url = `${host}/.smalti/consistency/${older.size}?to=${newer.size}`;
   const proof = checkConsistency(trust, await getText(url).catch(() => ""));
   if (!proof.ok) return false;
-  const [from, to] = [proof.value.older.checkpoint, proof.value.newer.checkpoint];
+  const from = proof.value.older.checkpoint;
+  const to = proof.value.newer.checkpoint;
   const matchesRequest = from.size === older.size && to.size === newer.size;
   return matchesRequest && to.root.join() === newer.root && from.root.join() !== older.root;
 }

@@ -26,11 +26,14 @@ import {
 import type { NetworkView } from "./view.ts";
 
 /** How many hosts are queried at most, how many at a time, and for how long in total, milliseconds. */
-const [hostsMax, concurrency, queryBudgetMs] = [200, 6, 20_000];
+const hostsMax = 200;
+const concurrency = 6;
+const queryBudgetMs = 20_000;
 /** The number of hosts that are asked for epoch-change proofs. */
 const epochSourcesMax = 24;
 /** The number of hosts that one host can accuse, and the length limit of a host's name, characters. */
-const [accusedMax, nameMax] = [64, 64];
+const accusedMax = 64;
+const nameMax = 64;
 
 /** Queries all hosts of the network. `onProgress` gets the view after each response. */
 export async function probeNetwork(

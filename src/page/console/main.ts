@@ -20,7 +20,8 @@ import { hostOfPage } from "./paths.ts";
 import type { NetworkView } from "./view.ts";
 
 /** Minimum and maximum interval between two refreshes while the page is visible, milliseconds. */
-const [refreshMinMs, refreshMaxMs] = [1000, 30_000];
+const refreshMinMs = 1000;
+const refreshMaxMs = 30_000;
 const watch = new HostWatcher();
 
 /** The seed hosts: those after `#from=` in the address, or else the host that served this page. */

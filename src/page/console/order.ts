@@ -107,7 +107,8 @@ function blocksIn({ slot }: Decision, { graph }: Votes): readonly Vertex[] {
 }
 
 function decisionTitle(decision: Decision, loaded: Votes): string {
-  const [name, { round }] = [nameOf(decision), decision.slot];
+  const name = nameOf(decision);
+  const { round } = decision.slot;
   if (decision.kind === "commit") {
     const index = loaded.commits.get(decision.block.key)?.index;
     return `${name}’s block of round ${round} is commit ${index ?? "?"}.`;

@@ -1,7 +1,8 @@
 /** Timeout of a request, milliseconds. */
 const timeoutMs = 5000;
 /** Size limits of a binary response and of a text response, bytes. */
-const [bytesMax, textMax] = [8 * 1024 * 1024, 2 * 1024 * 1024];
+const bytesMax = 8 * 1024 * 1024;
+const textMax = 2 * 1024 * 1024;
 
 /** A host responded with an error, or with something other than what was requested. */
 export class ResponseError extends Error {

@@ -21,7 +21,9 @@ import type { Trust } from "../../core/proof/index.ts";
 import { askJson, getBytes, ResponseError, rowsIn, textIn } from "./request.ts";
 
 /** Limits on the commits that are loaded, the rounds that are shown, and the rounds that those commits may span. */
-const [commitsMax, roundsMax, spanMax] = [256, 64, 4096];
+const commitsMax = 256;
+const roundsMax = 64;
+const spanMax = 4096;
 /** The number of heights whose position in the order is shown. */
 const statesMax = 50;
 /** Time after which the page yields to other work, milliseconds. */

@@ -49,7 +49,6 @@ export async function runCheck<T>(check: () => T): Promise<T> {
 }
 
 /** Replaces `verify` of `node:crypto`. Throws outside {@link runCheck}. */
-// biome-ignore lint/complexity/useMaxParams: the platform's own signature
 export function verify(
   _: null,
   message: Uint8Array,

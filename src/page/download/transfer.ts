@@ -46,7 +46,8 @@ async function stage(attempt: Attempt): Promise<Staging | undefined> {
   const { file, open, onProgress } = attempt;
   const staging = await open(file.size);
   const hash = sha256.create();
-  let [bytes, isRight] = [0, false];
+  let bytes = 0;
+  let isRight = false;
   try {
     for await (const chunk of fromAnySource(attempt)) {
       hash.update(chunk);

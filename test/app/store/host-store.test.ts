@@ -63,7 +63,7 @@ describe("recovery of what a host has signed", () => {
 
   test("a new host has signed nothing and may sign", async () => {
     const { found } = await opened();
-    assert.deepEqual([found.guard.place, found.maySign], [0, true]);
+    assert.deepEqual([found.guard.signedUpTo, found.maySign], [0, true]);
   });
 
   test("a new host has a state even if it crashes at once", async (t) => {
@@ -87,7 +87,7 @@ describe("recovery of what a host has signed", () => {
     await signed(store, 5);
     disk.remove("/data/log");
     const { found } = await opened();
-    assert.deepEqual([found.guard.place, found.maySign], [5, false]);
+    assert.deepEqual([found.guard.signedUpTo, found.maySign], [5, false]);
   });
 
   test("a host without an intact guard may not sign", async () => {
@@ -233,7 +233,7 @@ describe("recovery of what a host has signed", () => {
     away.store.writeState([], away.found.state, 10_000);
     await state.flushed();
     const { found } = await opened();
-    assert.deepEqual([found.guard.place, found.maySign], [8, true]);
+    assert.deepEqual([found.guard.signedUpTo, found.maySign], [8, true]);
   });
 
   test("after a restart, the store knows how far its log is ahead of the state", async () => {

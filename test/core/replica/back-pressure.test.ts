@@ -25,7 +25,7 @@ class SlowHost {
       records: [],
       state: initialState(network),
       due: undefined,
-      guard: { place: 0, checkpoint: { size: 0, root: new Uint8Array(32) } },
+      guard: { signedUpTo: 0, checkpoint: { size: 0, root: new Uint8Array(32) } },
       maySign: true,
     },
     seed: 1,

@@ -15,7 +15,7 @@ const recovery = {
   records: [],
   state: initialState(network),
   due: undefined,
-  guard: { place: 0, checkpoint: { size: 0, root: otherRoot } },
+  guard: { signedUpTo: 0, checkpoint: { size: 0, root: otherRoot } },
   maySign: true,
 };
 

@@ -29,7 +29,7 @@ function reader(commit: number, follows = network): FollowerHost {
       records: [],
       state,
       due: { size, root: own, height: 0, commit: 7 } as unknown as DueRecord,
-      guard: { place: 0, checkpoint: { size: 0, root: own } },
+      guard: { signedUpTo: 0, checkpoint: { size: 0, root: own } },
       maySign: false,
     },
   });

@@ -179,7 +179,7 @@ test("a payload with too many items is refused before it is decoded", () => {
 describe("a group that a host has left", () => {
   test("a host that left a group signs no blocks or checkpoints of it", () => {
     const joined = { group: network.group, size: 6, plan: Digest("ab".repeat(32)) };
-    const guard = { place: 3, checkpoint: { size: 0, root: new Uint8Array(32) }, joined };
+    const guard = { signedUpTo: 3, checkpoint: { size: 0, root: new Uint8Array(32) }, joined };
     const root = new Uint8Array(32).fill(1);
     const due = { size: 3, root, height: Height(1), commit: 1 };
     // A host that has not left cosigns its last checkpoint at each start.

@@ -78,7 +78,7 @@ class Driven {
         records: [],
         state: initialState(network),
         due: undefined,
-        guard: { place: 0, checkpoint: { size: 0, root: new Uint8Array(32) } },
+        guard: { signedUpTo: 0, checkpoint: { size: 0, root: new Uint8Array(32) } },
         maySign: true,
       },
       seed: 1,

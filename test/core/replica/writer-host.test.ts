@@ -57,7 +57,7 @@ describe("the links of a writer", () => {
         records: [],
         state: initialState(network),
         due: undefined,
-        guard: { place: 0, checkpoint: { size: 0, root: new Uint8Array(32) } },
+        guard: { signedUpTo: 0, checkpoint: { size: 0, root: new Uint8Array(32) } },
         maySign: true,
       },
       seed: 1,
@@ -206,7 +206,7 @@ test("commits in the log that are not in the state are executed before new ones"
         state: initialState(alone.network),
         due: undefined,
         guard: {
-          place: records.filter(({ name }) => name !== undefined).length,
+          signedUpTo: records.filter(({ name }) => name !== undefined).length,
           checkpoint: { size: 0, root: new Uint8Array(32) },
         },
         maySign: true,

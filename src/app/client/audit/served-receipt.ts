@@ -96,7 +96,8 @@ function parseClaim(
   const input = parseDictionaryHeader(headers.get("signature-input"))?.get("smalti");
   if (input === undefined) return "the host did not sign its response";
   const [, parameters] = input;
-  const [key, created] = [parameters.get("keyid"), parameters.get("created")];
+  const key = parameters.get("keyid");
+  const created = parameters.get("created");
   if (!isPublicKey(key) || typeof created !== "number") return "the signature names no host key";
   if (!Number.isSafeInteger(context.height)) return "the response has no height";
   if (headers.get("smalti-network") !== context.trust.network.group)

@@ -16,7 +16,8 @@ const largeResponse = { bytes: 1 << 20, hedgeMsMax: 5000 };
  * Long-poll times in seconds. The first poll of a server is short, because another server may already have new batches.
  * `graceS` is how much longer than that a server may take to respond.
  */
-const [firstWaitS, waitS] = [1, 20];
+const firstWaitS = 1;
+const waitS = 20;
 const graceS = 10;
 /** Milliseconds for which all servers may fail once one has responded, and the pause between two attempts. */
 const outageMs = 10_000;

@@ -124,7 +124,8 @@ class SnapshotScanner {
     from: { readonly at: number; readonly key: string },
     to: { readonly at: number; readonly key: string },
   ): Promise<void> {
-    const [{ space, isNeeded }, after] = [keySpaceInfo(from.key), keySpaceInfo(to.key)];
+    const { space, isNeeded } = keySpaceInfo(from.key);
+    const after = keySpaceInfo(to.key);
     if (to.at - from.at < 2 || (space === after.space && !isNeeded)) return;
     const at = Math.floor((from.at + to.at) / 2);
     const { first, last } = await this.#load(at);

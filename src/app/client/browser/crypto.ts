@@ -42,7 +42,6 @@ export function createPublicKey({ key }: { readonly key: { readonly x: string } 
  * Accepts exactly what OpenSSL accepts: checks [S]B = R + [k]A, without the cofactor. RFC 8032 §5.1.7 also allows the
  * cofactored equation, with which the library's own `verify` accepts signatures that hosts reject.
  */
-// biome-ignore lint/complexity/useMaxParams: the platform's own signature
 export function verify(
   _: null,
   message: Uint8Array,
@@ -50,7 +49,8 @@ export function verify(
   signature: Uint8Array,
 ): boolean {
   const { BASE, Fn } = ed25519.Point;
-  const [r, s] = [signature.subarray(0, 32), bytesToNumberLE(signature.subarray(32))];
+  const r = signature.subarray(0, 32);
+  const s = bytesToNumberLE(signature.subarray(32));
   const a = decodePoint(key.raw);
   if (a === undefined || s >= Fn.ORDER) return false;
   const k = Fn.create(bytesToNumberLE(sha512(concatBytes([r, key.raw, message]))));

@@ -82,7 +82,6 @@ export function checkFile(
  * server can present an old state. Error codes: those of {@link checkFile}, NOT_NEWEST, STALE; from a static mirror also
  * MIRROR_LATE, NOT_MIRRORED, WRONG_BYTES.
  */
-// biome-ignore lint/complexity/useMaxParams: the fourth one is new, and optional
 export async function fetchVerified(
   known: Network,
   server: string,
@@ -106,7 +105,6 @@ export async function fetchVerified(
  * Like {@link fetchVerified}, but fetches no content. It also proves that a path is absent, and gives a page what it
  * needs to verify a large file in parts.
  */
-// biome-ignore lint/complexity/useMaxParams: the same parameters as `fetchVerified`
 export function lookUpVerified(
   known: Network,
   server: string,

@@ -93,10 +93,8 @@ export async function isReplaced(
   }: { readonly height: number; readonly path: string; readonly digest: Digest },
 ): Promise<boolean> {
   const json = await fetchJson(nextHeadUrl(directory, path));
-  const [head, layout] = [
-    await runCheck(() => verifyHead({ network, verifier: new Ed25519Verifier() }, json)),
-    layoutOf(json),
-  ];
+  const head = await runCheck(() => verifyHead({ network, verifier: new Ed25519Verifier() }, json));
+  const layout = layoutOf(json);
   if (!head.ok) return head.error.code === "OTHER_EPOCH";
   if (!json || !layout || head.value.height <= height) return false;
   const slot = await findPath(

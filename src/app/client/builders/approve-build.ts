@@ -16,7 +16,8 @@ import {
 import { agreedRefusal, requestQuorum } from "../verify/index.ts";
 import { type BuildTarget, fetchPendingBuilds, type PendingBuild } from "./pending-builds.ts";
 
-const [timeoutMs, pollMs] = [60_000, 200];
+const timeoutMs = 60_000;
+const pollMs = 200;
 
 interface Builder extends BuildTarget {
   readonly signer: Signer;

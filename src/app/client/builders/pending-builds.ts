@@ -144,6 +144,7 @@ export function probePendingBuilds(target: BuildTarget, stop: AbortSignal): () =
       ({ byRecord }) => byRecord.some(({ length }) => length >= threshold),
       () => false,
     );
-  const [startedMs, first] = [performance.now(), probe()];
+  const startedMs = performance.now();
+  const first = probe();
   return () => (performance.now() - startedMs < emptyValidMs ? first : probe());
 }

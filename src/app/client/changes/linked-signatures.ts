@@ -47,7 +47,8 @@ function hidesFiles(
   rules: readonly KeyRule[],
 ): boolean {
   const depth = link.path.split("/").length;
-  const [above, below] = [rule.path.slice(0, depth), rule.path.slice(depth)];
+  const above = rule.path.slice(0, depth);
+  const below = rule.path.slice(depth);
   if (below.length === 0 || above.includes("**") || !isCovered({ path: above }, link.path))
     return false;
   const directory = linkedPath(link);

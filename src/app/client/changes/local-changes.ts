@@ -54,7 +54,8 @@ export async function collectChanges(
   options: LocalFlags,
 ): Promise<LocalChanges> {
   const { omissions = new Omissions(remote.warn) } = options;
-  const [all, kept] = [new Spool<OrderedDifference>(), new Spool<OrderedDifference>()];
+  const all = new Spool<OrderedDifference>();
+  const kept = new Spool<OrderedDifference>();
   const allowed = new Spool<OrderedDifference>();
   const close = (): void => {
     for (const spool of [all, kept, allowed]) spool.close();

@@ -8,7 +8,8 @@ export function noteOutsideLinks(
   advice: string,
   warn: Warn,
 ): void {
-  let [first, count] = ["", 0];
+  let first = "";
+  let count = 0;
   for (const { path, after } of differences) {
     if (after?.kind !== "link" || !leavesTree(path, after.target)) continue;
     if (count++ === 0) first = `${JSON.stringify(path)} -> ${JSON.stringify(after.target)}`;

@@ -50,7 +50,8 @@ export async function withoutSignatures(
     treeRoot: await client.rootOf(await context.head, context.tree),
     fetchProtocol: () => fetchProtocol(trust, writers()),
   };
-  const [skipped, unsigned] = [new Tally(), new Tally()];
+  const skipped = new Tally();
+  const unsigned = new Tally();
   for (const batch of batchesOf(differences, batchDifferences)) {
     const kept = await keptSignatures(batch, rules, tree);
     const generated = new Set([

@@ -89,7 +89,8 @@ function* stepBatches(
   steps: Iterable<CopyStep>,
   entriesMax: number,
 ): Generator<readonly CopyStep[]> {
-  let [batch, entries]: [CopyStep[], number] = [[], 0];
+  let batch: CopyStep[] = [];
+  let entries: number = 0;
   for (const step of steps) {
     batch.push(step);
     entries += "part" in step ? step.part[3].length : 1;

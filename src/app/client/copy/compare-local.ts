@@ -53,7 +53,8 @@ export async function compareLocal(
 async function* batchesOf(
   pairs: AsyncIterable<DirectoryPair>,
 ): AsyncGenerator<readonly DirectoryPair[]> {
-  let [batch, entries]: [DirectoryPair[], number] = [[], 0];
+  let batch: DirectoryPair[] = [];
+  let entries: number = 0;
   for await (const pair of pairs) {
     batch.push(pair);
     entries += Math.max(1, pair.files.size, pair.listing?.items.length ?? 0);

@@ -75,7 +75,9 @@ export class CopyIndex {
 function* readListings(fd: number): Generator<Listing, undefined> {
   const settledMs = fstatSync(fd).mtimeMs - settleMs;
   let items: Item[] = [];
-  let [start, end, lastPrefix] = [0, 0, ""];
+  let start = 0;
+  let end = 0;
+  let lastPrefix = "";
   for (const line of readLines(fd)) {
     const json = line.subarray(sumLength);
     if (line.toString("latin1", 0, sumLength) !== sumOf(json)) return;

@@ -131,7 +131,8 @@ async function writeLeaves(
 ): Promise<void> {
   // Content that is not written yet → the files that have it.
   const byDigest = new Map<Digest, { readonly path: string; readonly file: File }[]>();
-  const [small, medium] = [new Set<Digest>(), new Map<Digest, number>()];
+  const small = new Set<Digest>();
+  const medium = new Map<Digest, number>();
   for (const item of missing.flatMap(([path, file]) =>
     file.kind === "file" ? [{ path, file }] : [],
   )) {

@@ -60,7 +60,9 @@ export async function* pairDirectories(
 }
 
 function readLocal(directory: string, prefix: string, excludes: PathTest | undefined) {
-  const [files, unreadable, below] = [new Set<string>(), [] as string[], [] as string[]];
+  const files = new Set<string>();
+  const unreadable = [] as string[];
+  const below = [] as string[];
   for (const entry of readEntries(join(directory, prefix))) {
     const name = entry.name.toString();
     if (excludes?.(prefix + name, entry.isDirectory()) === true) continue;

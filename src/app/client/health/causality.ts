@@ -106,7 +106,8 @@ export async function compareCausally(
       chainBetween(blocks, clocks, [first, later]).map(
         ({ author, round }) => `${network.writers[author]?.name} (round ${round})`,
       );
-    const [forward, backward] = [names(blockA, blockB), names(blockB, blockA)];
+    const forward = names(blockA, blockB);
+    const backward = names(blockB, blockA);
     if (forward.length > 0) return { relation: "before", chain: forward };
     return backward.length > 0
       ? { relation: "after", chain: backward }

@@ -54,7 +54,8 @@ export interface NamedRule {
 
 /** Whether `first` takes every file of `second`, and gives it another signature than `second` would. */
 export function overrides(first: NamedRule, second: NamedRule): boolean {
-  const [a, b] = [first.rule, second.rule];
+  const a = first.rule;
+  const b = second.rule;
   if (a.tree !== b.tree || !areExclusive(a.form, b.form)) return false;
   if (first.name === second.name && writeRule({ ...a, path: b.path }) === writeRule(b))
     return false;

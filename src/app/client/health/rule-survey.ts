@@ -10,7 +10,8 @@ import { fetchDescents, type MirrorClient } from "../verify/index.ts";
 import { isTextFormat } from "./rule-faults.ts";
 
 /** Directories that are listed for one component of a pattern, and the entries that each may have. */
-const [directoriesMax, entriesMax] = [32, 4096];
+const directoriesMax = 32;
+const entriesMax = 4096;
 
 interface Found {
   readonly path: string;

@@ -188,7 +188,8 @@ function keyShareFindings(
     return unconfirmedFindings(reports, network);
   const epoch = confirmedRow(reports, (row) => row.epoch)?.epoch;
   if (epoch === undefined) return [];
-  const [holders, remedy] = [holdersText(network, epoch), keyRemedy(name, publicKey)];
+  const holders = holdersText(network, epoch);
+  const remedy = keyRemedy(name, publicKey);
   if (isLostSince(network, epoch)) {
     const why = `key ${name} is lost: the refounding kept too few of ${holders}`;
     return [{ kind: "lost", why, next: remedy }];

@@ -73,7 +73,8 @@ export class SortedSpool {
 function* mergeAll(runs: readonly Iterable<string>[]): Generator<string, void> {
   if (runs.length <= 1) return yield* runs[0] ?? [];
   const half = runs.length >> 1;
-  const [left, right] = [mergeAll(runs.slice(0, half)), mergeAll(runs.slice(half))];
+  const left = mergeAll(runs.slice(0, half));
+  const right = mergeAll(runs.slice(half));
   let other = right.next();
   for (const item of left) {
     for (; !other.done && compareText(other.value, item) <= 0; other = right.next())

@@ -68,7 +68,8 @@ export async function countLocalFiles(
   root: string,
   excludes: PathTest = () => false,
 ): Promise<number> {
-  let [count, yieldAtMs] = [0, performance.now() + yieldIntervalMs];
+  let count = 0;
+  let yieldAtMs = performance.now() + yieldIntervalMs;
   const pending = [""];
   for (let prefix = pending.pop(); prefix !== undefined; prefix = pending.pop()) {
     count += countEntries({ root, prefix }, pending, excludes);

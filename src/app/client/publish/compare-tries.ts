@@ -69,7 +69,8 @@ export function tasksFor(
   { before, after }: { readonly before: Entry | undefined; readonly after: Entry | undefined },
   isInReplaced = false,
 ): readonly Task[] {
-  const [from, to] = [directoryOf(before), directoryOf(after)];
+  const from = directoryOf(before);
+  const to = directoryOf(after);
   const isReplaced = isInReplaced || (before !== undefined && after !== undefined && !from !== !to);
   const leaves = { path, before: leafOf(before), after: leafOf(after) };
   const own = differs(leaves)
@@ -114,7 +115,8 @@ export async function* compareTries(
 
 function takeStep(stack: Task[]): readonly Task[] {
   const step: Task[] = [];
-  let [nodes, entries] = [0, 0];
+  let nodes = 0;
+  let entries = 0;
   while (nodes < stepNodesMax && entries < stepEntriesMax) {
     const task = stack.pop();
     if (task === undefined) break;
@@ -173,9 +175,11 @@ function advance(opened: Opened, read: (digest: Digest) => DirectoryNode): reado
     ...nodes,
     ...branches.map(({ root }) => read(root)),
   ];
-  const [old, current] = [nodesOf(opened.before), nodesOf(opened.after)];
+  const old = nodesOf(opened.before);
+  const current = nodesOf(opened.after);
   if (opened.isLarge) {
-    const [from, to] = [split(opened.before, old, depth), split(opened.after, current, depth)];
+    const from = split(opened.before, old, depth);
+    const to = split(opened.after, current, depth);
     return from.flatMap((before, digit) => {
       const after = to[digit] ?? sideOf(undefined);
       const root = before.branches[0]?.root;
@@ -183,7 +187,8 @@ function advance(opened: Opened, read: (digest: Digest) => DirectoryNode): reado
       return isSame ? [] : [{ prefix, depth: depth + 1, before, after, isReplaced }];
     });
   }
-  const [before, after] = [gather(opened.before, old), gather(opened.after, current)];
+  const before = gather(opened.before, old);
+  const after = gather(opened.after, current);
   const comparison = { prefix, depth, before, after, isReplaced };
   return before.branches.length + after.branches.length > 0
     ? [comparison]
@@ -211,7 +216,8 @@ function split(side: Side, nodes: readonly DirectoryNode[], depth: number): read
 
 function compareEntries({ prefix, before, after, isReplaced }: Comparison): readonly Task[] {
   const byName = ({ entries }: Side) => new Map(entries.map(({ name, entry }) => [name, entry]));
-  const [from, to] = [byName(before), byName(after)];
+  const from = byName(before);
+  const to = byName(after);
   return [...new Set([...from.keys(), ...to.keys()])]
     .sort(compareText)
     .flatMap((name) =>

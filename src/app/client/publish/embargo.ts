@@ -146,7 +146,8 @@ const deletion = (path: string): Change => ({ path, leaf: undefined, expect: "an
 
 /** Writes a stream as files of {@link partBytes}. */
 async function writeParts(directory: string, stream: AsyncIterable<Uint8Array>): Promise<void> {
-  let [part, remaining] = [0, 0];
+  let part = 0;
+  let remaining = 0;
   let file: Awaited<ReturnType<typeof open>> | undefined;
   try {
     for await (const piece of stream)

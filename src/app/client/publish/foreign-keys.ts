@@ -49,7 +49,9 @@ function isSecretKeyPacket(bytes: Buffer): boolean {
 function secretKeyBody(
   bytes: Buffer,
 ): { readonly start: number; readonly length: number } | undefined {
-  const [header, short, long] = [bytes[0], bytes.readUInt8(1), bytes.readUInt16BE(1)];
+  const header = bytes[0];
+  const short = bytes.readUInt8(1);
+  const long = bytes.readUInt16BE(1);
   if (header === 0x94 || (header === 0xc5 && short < 192)) return { start: 2, length: short };
   if (header === 0x95) return { start: 3, length: long };
   return header === 0xc5 ? { start: 3, length: long - 0xc000 + 192 } : undefined;

@@ -64,7 +64,8 @@ export async function scanListed(
     ...options
   }: ScanOptions & { readonly into: Spool<ListedPath>; readonly selection?: Selection },
 ): Promise<number> {
-  let [done, fileCount] = [0, 0];
+  let done = 0;
+  let fileCount = 0;
   for (const batch of batchesOf(paths, batchPaths)) {
     const { stats, others } = classify(new LocalPaths(root, selection), batch);
     const local = await scanPaths(root, [...stats.keys()], {

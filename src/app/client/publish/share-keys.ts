@@ -12,7 +12,9 @@ import { ServerError } from "../../shared/http/index.ts";
 import { EpochTrust, requestQuorum, requireCurrentCommittee } from "../verify/index.ts";
 
 /** Milliseconds to wait for the announcements of all writers, for those of a quorum, and between two requests. */
-const [completeMs, quorumMs, pollMs] = [2000, 30_000, 250];
+const completeMs = 2000;
+const quorumMs = 30_000;
+const pollMs = 250;
 
 type Purpose = Parameters<typeof announcedRecipients>[1];
 

@@ -198,7 +198,8 @@ class PartSender {
 
   async #send(tree: string, changes: readonly PlannedChange[]): Promise<Published> {
     const { baseHeight, onProgress, keepOrder = false } = this.#options;
-    const [stage, before] = [this.#stage, this.#uploadedBytes];
+    const stage = this.#stage;
+    const before = this.#uploadedBytes;
     const isPart = tree !== this.#options.tree;
     const { local, bases } = contentOf(changes);
     const published = await publishChanges({
@@ -229,7 +230,8 @@ export function contentOf(changes: readonly PlannedChange[]): {
   readonly local: ReadonlyMap<string, LocalLeaf>;
   readonly bases: ReadonlyMap<Digest, Digest>;
 } {
-  const [local, bases] = [new Map<string, LocalLeaf>(), new Map<Digest, Digest>()];
+  const local = new Map<string, LocalLeaf>();
+  const bases = new Map<Digest, Digest>();
   for (const { path, leaf, local: file, base } of changes) {
     if (file !== undefined) local.set(path, file);
     if (leaf?.kind === "file" && base !== undefined) bases.set(leaf.digest, base);

@@ -21,7 +21,8 @@ export async function* encodeItems(
   report: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
   const buffer = Buffer.allocUnsafe(2 * pieceBytes + itemHeaderBytes);
-  let [end, contentBytes] = [0, 0];
+  let end = 0;
+  let contentBytes = 0;
   for (const [i, item] of items.entries()) {
     end += writeItemHeader(item, buffer.subarray(end)).length;
     const isSmall = item.start === 0 && item.size <= pieceBytes;

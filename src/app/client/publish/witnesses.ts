@@ -72,7 +72,8 @@ export async function waitForWitnesses(options: {
     const count = (expected: WitnessStatus["state"]): number =>
       rows.filter(({ state }) => state === expected).length;
     if (count("done") >= believed) return;
-    const [looking, seen] = [count("looking"), count("seen")];
+    const looking = count("looking");
+    const seen = count("seen");
     // Extend the wait only while a running check can still decide the outcome, and never beyond `waitMsMax`.
     const canSucceed = looking > 0 && looking + seen >= observers;
     if (canSucceed && performance.now() < startedMs + waitMsMax) lastViableMs = performance.now();

@@ -51,7 +51,8 @@ export function checkRegisterReceipt(initialTrust: Trust, text: string): Result<
     lines.flatMap((line) =>
       line.startsWith(`${label} `) ? (fromBase64(line.slice(label.length + 1)) ?? []) : [],
     );
-  const [recordWire, storedWire] = [valuesFor("record")[0], valuesFor("stored")[0]];
+  const recordWire = valuesFor("record")[0];
+  const storedWire = valuesFor("stored")[0];
   if (recordWire === undefined || storedWire === undefined)
     return fail("MALFORMED_PROOF", "the record or its certificate is missing");
   const record = decodeRecord(recordWire);

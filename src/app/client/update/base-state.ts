@@ -38,7 +38,8 @@ const rankingValidMs = 5000;
 export function rankWriters(
   writers: readonly string[],
 ): () => Promise<{ readonly writers: readonly string[]; readonly keepOrder: boolean }> {
-  const [startedMs, ranked] = [performance.now(), sortByResponsiveness(writers)];
+  const startedMs = performance.now();
+  const ranked = sortByResponsiveness(writers);
   return async () =>
     performance.now() - startedMs < rankingValidMs
       ? { writers: await ranked, keepOrder: true }

@@ -92,7 +92,8 @@ export class DirectoryWatcher {
 
   async #examine(path: string): Promise<boolean> {
     if (basename(path) === ".smaltiignore") return this.restart().then(() => true);
-    const [stat, watched] = [this.#stat(path), this.#watches.get(path)];
+    const stat = this.#stat(path);
+    const watched = this.#watches.get(path);
     if (watched?.identity === identityOf(stat)) return false;
     const isDirectory = stat?.isDirectory() === true;
     if (watched === undefined && this.#isExcluded(path, isDirectory)) return false;

@@ -41,7 +41,8 @@ export async function publishOnChange(
     hasWarned = problem !== undefined;
     const pauseMs = rescanPauseMs(failures, hasWarned || followsLinks);
     await untilDue(watcher, scan.endedMs + Math.max(pauseMs, pausePerScan * scan.tookMs));
-    const [changed, startedMs] = [watcher.take(), performance.now()];
+    const changed = watcher.take();
+    const startedMs = performance.now();
     const paths = failures > 0 ? "all" : changed;
     failures = (await tryPublish(options, paths)) ? 0 : failures + 1;
     if (paths === "all")

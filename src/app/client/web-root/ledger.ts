@@ -136,7 +136,8 @@ export class TreeLedger {
 
   /** Replaces the record of a path. It is dropped if the path is neither wanted nor stored. */
   put(record: PathRecord): void {
-    const [key, before] = [this.#key("path", pathKey(record.path)), this.get(record.path)];
+    const key = this.#key("path", pathKey(record.path));
+    const before = this.get(record.path);
     for (const index of before ? this.#indexKeys(before) : []) this.#database.removeSync(index);
     if (!record.wanted && !record.stored) return void this.#database.removeSync(key);
     this.#database.putSync(key, record);

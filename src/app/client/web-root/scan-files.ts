@@ -50,7 +50,8 @@ async function listUnrecorded(
 ): Promise<void> {
   const isOwn = (path: string): boolean =>
     ownPaths.includes(path) && ledger.get(path) === undefined;
-  let [total, extraneous] = [0, 0];
+  let total = 0;
+  let extraneous = 0;
   for await (const { prefix, files } of pairDirectories(Readable.from([]), directory.root, {
     excludes: isOwn,
   })) {

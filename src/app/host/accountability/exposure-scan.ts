@@ -34,7 +34,8 @@ const recordKey = "meta/exposure";
 /** Pause between two passes, after an error, and in an idle network, milliseconds. */
 const pauseMs = { pass: 250, error: 60_000, idle: 600_000 };
 /** The scan works for `sliceMs` milliseconds, and then sleeps `restFactor` times as long. */
-const [sliceMs, restFactor] = [10, 3];
+const sliceMs = 10;
+const restFactor = 3;
 /** Batches between two writes of the record, unless they changed a finding. A larger backlog counts as `scanning`. */
 const backlogMax = 1000;
 

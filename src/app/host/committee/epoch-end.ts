@@ -29,7 +29,8 @@ import { OrderClock } from "./time/order-clock.ts";
 /** Interval at which a writer orders `timeUp` after the time limit, until the epoch ends, milliseconds. */
 const timeUpEveryMs = 2000;
 /** A host's claim to be in a later epoch is checked once in this time, milliseconds, for at most this many hosts. */
-const [claimEveryMs, claimsMax] = [10_000, 64];
+const claimEveryMs = 10_000;
+const claimsMax = 64;
 /** Interval at which a writer without a quorum polls the other writers for a later epoch, milliseconds. */
 const pollEveryMs = 3000;
 /** A failed erasure is tried again at every poll, and logged again after these times, milliseconds. */

@@ -40,7 +40,8 @@ import { OrderClock } from "./time/order-clock.ts";
 const resubmitAfterMs = 10_000;
 const messagesMax = 64;
 /** Commits after which order time is current, and how long to wait for them, milliseconds. */
-const [timeCommits, timeCommitsTimeoutMs] = [2, 2000];
+const timeCommits = 2;
+const timeCommitsTimeoutMs = 2000;
 
 interface MembershipDeps {
   readonly network: Network;

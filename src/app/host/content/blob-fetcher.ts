@@ -114,7 +114,8 @@ export class BlobFetcher {
       isSwarmOnly = false,
     }: BlobFetchOptions,
   ): Promise<void> {
-    let [failedRounds, lowProgressRounds] = [0, 0];
+    let failedRounds = 0;
+    let lowProgressRounds = 0;
     const backoff = new Backoff(retryMs);
     // The shortest delay is only for rounds that made progress.
     backoff.next();

@@ -68,7 +68,8 @@ export class BulkContent {
     missing: Map<Digest, number>,
   ): Generator<ReadonlySet<Digest>> {
     const meter = this.#deps.ranking.meterOf(source);
-    let [group, bytes] = [new Set<Digest>(), 0];
+    let group = new Set<Digest>();
+    let bytes = 0;
     for (const digest of wanted) {
       const size = missing.get(digest) ?? 0;
       // A local copy may have supplied it since the round began.
@@ -93,7 +94,8 @@ export class BulkContent {
   ): Promise<void> {
     const { ranking, ssrfGuard, onBytes } = this.#deps;
     const attempt = { isSmall: true, isRetry: !isStrict, firstTryMs: timeoutMs };
-    const [[first], buffered] = [digests, { bytes: 0 }];
+    const [first] = digests;
+    const buffered = { bytes: 0 };
     if (first === undefined) return;
     this.#buffered.set(first, buffered);
     const transfer = {

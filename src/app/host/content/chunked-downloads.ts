@@ -81,11 +81,13 @@ class Download {
    * missing.
    */
   missingRange(start: number, end: number): readonly [start: number, end: number] | undefined {
-    const [from, to] = [start / chunkBytes, Math.ceil(end / chunkBytes)];
+    const from = start / chunkBytes;
+    const to = Math.ceil(end / chunkBytes);
     const missing = this.#hasChunk
       .slice(from, to)
       .flatMap((isPresent, i) => (isPresent ? [] : [from + i]));
-    const [first, last] = [missing[0], missing.at(-1)];
+    const first = missing[0];
+    const last = missing.at(-1);
     if (first === undefined || last === undefined) return undefined;
     return [first * chunkBytes, Math.min(this.blob.size, (last + 1) * chunkBytes)];
   }

@@ -26,7 +26,8 @@ export function* missingBlobs(
   }: { readonly from?: number; readonly limit?: number } = {},
 ): Steps<MissingBlobs> {
   const missing = new Map<Digest, number>();
-  let [position, completeUntil] = [0, from];
+  let position = 0;
+  let completeUntil = from;
   for (const [digest, claimed] of blobs) {
     if (missing.size >= limit) break;
     if (position++ < from) continue;

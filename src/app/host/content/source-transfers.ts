@@ -194,7 +194,8 @@ export class SourceTransfers {
    * a delta, for a transfer that has begun, and on a slow link, where transfers must be resumable.
    */
   #bulkDigests({ missing, bases, isStrict }: SourceFetch): readonly Digest[] {
-    const [small, medium]: [Digest[], Digest[]] = [[], []];
+    const small: Digest[] = [];
+    const medium: Digest[] = [];
     for (const [digest, size] of missing)
       if (size <= limits.packedBlobBytesMax) small.push(digest);
       else if (size <= bulkItemBytesMax && !bases.has(digest) && !this.#blobs.has(digest))

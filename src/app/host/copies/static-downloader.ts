@@ -59,7 +59,8 @@ export class StaticDownloader {
   async #fetchFrom(url: string, files: readonly SizedFile[]): Promise<void> {
     const small: BulkItem[] = [];
     const now = transferClock();
-    let [misses, deadlineMs] = [0, now() + timeoutMs];
+    let misses = 0;
+    let deadlineMs = now() + timeoutMs;
     try {
       await forEachConcurrent(files, concurrentFiles, async (file) => {
         if (now() > deadlineMs) throw new CodedError("TOO_SLOW", "the mirror is too slow");

@@ -37,7 +37,8 @@ export async function fetchStaticHead(
     timeoutMs,
     signal,
   });
-  const [head, layout] = [verifyHead(trust, json), layoutOf(json)];
+  const head = verifyHead(trust, json);
+  const layout = layoutOf(json);
   if (!head.ok)
     throw new CodedError(head.error.code, `its head does not verify: ${head.error.detail}`);
   if (layout === undefined)

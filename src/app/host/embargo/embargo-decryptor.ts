@@ -169,7 +169,8 @@ export class EmbargoDecryptor {
   ): Promise<number> {
     const { blobs, takedowns } = this.#deps;
     let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
-    let [batchBytes, totalBytes] = [0, 0];
+    let batchBytes = 0;
+    let totalBytes = 0;
     const flush = async (): Promise<void> => {
       await blobs.putSmall(batch).catch(ignoreTakenDown);
       [batch, batchBytes] = [[], 0];

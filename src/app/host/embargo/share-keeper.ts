@@ -36,7 +36,8 @@ import { isReleaseReady, isSameForReleases } from "./release-retry.ts";
 import { shareChannel } from "./share-service.ts";
 
 /** Interval at which a message is resubmitted until it is ordered, and the longest polling interval; milliseconds. */
-const [resubmitMs, pollMaxMs] = [2000, 60_000];
+const resubmitMs = 2000;
+const pollMaxMs = 60_000;
 /** Messages that are remembered for `resubmitMs`. */
 const recentMax = 1024;
 

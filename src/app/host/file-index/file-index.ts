@@ -28,7 +28,8 @@ const entriesPerWrite = 2048;
 /** The number of entries after which the index waits until they are durable. */
 const unflushedMax = 32_768;
 /** Limits on the results of a lookup, and on the entries scanned for them. */
-const [resultsMax, scannedMax] = [10, 200];
+const resultsMax = 10;
+const scannedMax = 200;
 /** Size limit of a file that counts as small, bytes. */
 const smallBytesMax = 65_536;
 

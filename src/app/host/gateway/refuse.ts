@@ -1,7 +1,6 @@
 import type { FastifyReply } from "fastify";
 
 /** Refuses a request with a status, a stable code and a message. */
-// biome-ignore lint/complexity/useMaxParams: a refusal has these three facts
 export function refuse(
   reply: FastifyReply,
   status: number,

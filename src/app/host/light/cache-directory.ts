@@ -99,7 +99,8 @@ export class CacheDirectory {
   ): Promise<{ readonly handle: FileHandle; close(): Promise<void> } | undefined> {
     const entry = this.#entries.get(digest);
     if (entry === undefined) return undefined;
-    const [path, nowMs] = [this.#path(digest), Date.now()];
+    const path = this.#path(digest);
+    const nowMs = Date.now();
     if (Math.abs(nowMs - entry.usedMs) > touchEveryMs) {
       entry.usedMs = nowMs;
       void utimes(path, nowMs / 1000, nowMs / 1000).catch(() => undefined);

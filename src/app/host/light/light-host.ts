@@ -142,7 +142,9 @@ export class LightHost implements TreeHost {
   }
 
   #archive(): TreeHost["archive"] {
-    const [client, heads, firstSeen] = [this.#client, this.#heads, this.#firstSeen];
+    const client = this.#client;
+    const heads = this.#heads;
+    const firstSeen = this.#firstSeen;
     return {
       get directories() {
         return client.directories;

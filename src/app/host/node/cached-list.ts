@@ -8,7 +8,8 @@ export function cachedList(
   forMs: number,
   compute: () => readonly string[],
 ): () => readonly string[] {
-  let [list, untilMs]: [readonly string[], number] = [[], Number.NEGATIVE_INFINITY];
+  let list: readonly string[] = [];
+  let untilMs: number = Number.NEGATIVE_INFINITY;
   return () => {
     const nowMs = performance.now();
     if (nowMs < untilMs) return list;

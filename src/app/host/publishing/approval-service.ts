@@ -25,7 +25,8 @@ import { takedownRefusal } from "./receive-changes.ts";
 const resubmitAfterMs = 10_000;
 const approvalsMax = 64;
 /** Updates and bytes in one response. Clients accept 4 MiB. */
-const [rowsMax, responseBytesMax] = [1000, 4_000_000];
+const rowsMax = 1000;
+const responseBytesMax = 4_000_000;
 
 const rowBytesMax = ({ wire, approvedBy }: PendingUpdate): number =>
   512 + Math.ceil((wire.length * 4) / 3) + 68 * approvedBy.size;
@@ -72,7 +73,8 @@ export class ApprovalService {
       .filter((one) => listed.has(one))
       .map(({ entry, update: { tree, changes }, missing }) => {
         const { id, publisher } = entry;
-        const [record, approvedBy] = [toBase64(entry.wire), [...entry.approvedBy]];
+        const record = toBase64(entry.wire);
+        const approvedBy = [...entry.approvedBy];
         return { id, publisher, tree, changes, record, approvedBy, missingApprovals: missing };
       });
   }

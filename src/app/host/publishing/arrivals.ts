@@ -83,7 +83,8 @@ export class Arrivals {
   }
 
   async *#readSmall(digests: readonly Digest[]): AsyncGenerator<Uint8Array> {
-    let [pieces, length] = [[] as Uint8Array[], 0];
+    let pieces = [] as Uint8Array[];
+    let length = 0;
     for await (const { digest, bytes } of this.#blobs.readMany(digests)) {
       pieces.push(writeItemHeader({ digest, start: 0, size: bytes.length }), bytes);
       length += bytes.length;

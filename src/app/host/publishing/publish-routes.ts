@@ -197,7 +197,8 @@ function parseSplice({
   copies: text,
 }: Record<string, string | undefined>): Splice | "bad" | undefined {
   if (base === undefined) return undefined;
-  const [first, last] = [Number(prefix), Number(suffix)];
+  const first = Number(prefix);
+  const last = Number(suffix);
   const isBytes = (count: number): boolean => Number.isSafeInteger(count) && count >= 0;
   const copies = decodeCopies(text);
   if (text !== undefined && copies === undefined) return "bad";

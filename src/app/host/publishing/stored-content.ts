@@ -83,7 +83,8 @@ function* countStored(
   sizes: Iterable<readonly [Digest, number]>,
 ): Steps<StoredContent & { readonly partial: ReadonlyMap<Digest, number> }> {
   const partial = new Map<Digest, number>();
-  let [storedBytes, isComplete] = [0, true];
+  let storedBytes = 0;
+  let isComplete = true;
   for (const [digest, size] of sizes) {
     yield 1;
     const isStored = blobs.has(digest);

@@ -144,7 +144,8 @@ function* findMissing(
 ): Steps<{ bits: Uint8Array; isComplete: boolean; large: readonly Digest[] }> {
   const bits = new Uint8Array(Math.ceil(sizes.size / 8));
   const large: Digest[] = [];
-  let [index, isComplete] = [-1, true];
+  let index = -1;
+  let isComplete = true;
   for (const [digest, size] of sizes) {
     index++;
     yield 1;

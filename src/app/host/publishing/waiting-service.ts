@@ -24,7 +24,8 @@ import type { Role } from "../loop/index.ts";
 import { withheldPath } from "./find-file.ts";
 
 /** Updates in one report, and bytes of the change lists of one publisher that it compares with the store. */
-const [rowsMax, comparedBytesMax] = [1000, 2_000_000];
+const rowsMax = 1000;
+const comparedBytesMax = 2_000_000;
 /** After a report, the service pauses for this multiple of the time that the report took. */
 const pauseFactor = 1;
 

@@ -121,7 +121,8 @@ export class InventoryScan {
   }
 
   async #inventory(): Promise<Page<InventoryEntry>> {
-    const [sourceEpoch, after] = [this.#context.committee.epoch, this.reached];
+    const sourceEpoch = this.#context.committee.epoch;
+    const after = this.reached;
     const body = await this.#withTimeout((signal) =>
       this.#request({ kind: "inventory", sourceEpoch, after }, signal),
     );

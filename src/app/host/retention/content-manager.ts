@@ -167,7 +167,8 @@ export class ContentManager {
     signal: AbortSignal,
   ): Promise<{ readonly directories: PastOutcome; readonly unavailable: number }> {
     const { archive, settings, store } = this.#deps;
-    const [newest, from] = [this.height, this.retainer.firstRetained];
+    const newest = this.height;
+    const from = this.retainer.firstRetained;
     const beganWithSnapshot = store.state.get(stateKeys.firstHeight) !== undefined;
     if (beganWithSnapshot || !this.retainer.mirroredTrees.isComplete)
       this.retainer.recordSkipped({ from: 1, to: from });

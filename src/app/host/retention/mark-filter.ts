@@ -1,7 +1,8 @@
 import { randomInt } from "node:crypto";
 
 /** With these two, a full layer takes about one unmarked hash in a thousand for a marked one. */
-const [bitsPerMark, probes] = [16, 6];
+const bitsPerMark = 16;
+const probes = 6;
 /** Marks in the first layer and in the largest. Each layer is four times as large as the one before. */
 const layerMarks = { min: 2 ** 16, max: 2 ** 24 };
 

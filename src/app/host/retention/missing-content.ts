@@ -49,7 +49,8 @@ export class MissingContent {
 
   /** Fetches the current batch. */
   async flush(): Promise<void> {
-    const [batch, optional] = [this.#batch, this.#optional];
+    const batch = this.#batch;
+    const optional = this.#optional;
     [this.#batch, this.#optional] = [new Map(), new Map()];
     if (this.#files.length > 0) await this.copies?.supply(this.#files.splice(0), () => true);
     if (optional.size > 0) await this.#fetch(optional);

@@ -63,7 +63,8 @@ export class PastDirectories {
     const { archive, isStopped } = this.#deps;
     const { directoriesFrom } = archive;
     const walker = new HeightWalker(archive.nodes, { isStopped });
-    let [group, isComplete] = [[] as Digest[], true];
+    let group = [] as Digest[];
+    let isComplete = true;
     for (const height of heights) {
       const trees = height < directoriesFrom ? archive.height(height)?.trees : undefined;
       if (trees === undefined || group.push(trees) < heightsPerGroup) continue;
@@ -116,7 +117,8 @@ export class PastDirectories {
     const entries: (readonly [string, Uint8Array])[] = [];
     try {
       for await (const { bytes } of request(source, new Set(wanted))) {
-        const [root, node] = [nodeDigest(bytes), readNode(bytes)];
+        const root = nodeDigest(bytes);
+        const node = readNode(bytes);
         if (!node.ok || !wanted.delete(root)) {
           this.#failed.add(source);
           break;

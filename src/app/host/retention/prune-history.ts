@@ -162,7 +162,8 @@ export class HistoryPruner {
     select: (entry: Entry) => readonly string[],
   ): Promise<void> {
     const { state } = this.#deps;
-    const [cursor, end] = [{ start: `${space}/`, flushedAt: this.removed }, `${space}0`];
+    const cursor = { start: `${space}/`, flushedAt: this.removed };
+    const end = `${space}0`;
     while (cursor.start !== end) {
       await whenCurrent(() => {
         const page = [...state.range({ start: cursor.start, end, limit: pageSize })];

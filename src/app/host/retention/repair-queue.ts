@@ -89,7 +89,8 @@ export class RepairQueue implements Service {
 
   /** Returns whether there was no suspect. */
   async #pass(): Promise<boolean> {
-    let [batch, isEmpty] = [[] as SizedBlob[], true];
+    let batch = [] as SizedBlob[];
+    let isEmpty = true;
     for await (const blob of this.#deps.blobs.suspects.all()) {
       if (this.#stop.signal.aborted) break;
       isEmpty = false;

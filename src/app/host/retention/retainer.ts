@@ -150,7 +150,8 @@ export class Retainer {
         findFile(tree, path) === digest ||
         (isStagingTreeName(tree) && findFile(releasedTreeName(tree), path) === digest);
     };
-    const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
+    const isInRetained = hasAt(retained);
+    const isInNewest = hasAt(newest);
     return (file, level) => {
       if (isInRetained(file)) return level === "best-effort" || isInNewest(file);
       this.recordSkipped({ from: height, to: retained });

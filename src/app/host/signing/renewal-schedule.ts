@@ -1,7 +1,8 @@
 // When published files are scanned for missing signatures, and what kept the last scan from signing them.
 
 /** First and longest delay before unsigned files are retried, milliseconds. */
-const [retryMs, retryMaxMs] = [60_000, 32 * 60_000];
+const retryMs = 60_000;
+const retryMaxMs = 32 * 60_000;
 /** Obstacles that are remembered for each job. Once they end, the next scan finds the others. */
 const obstaclesMax = 100;
 

@@ -32,9 +32,11 @@ import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.
 /** The timeout for signing one group, milliseconds. */
 const timeoutMs = 120_000;
 /** Updates that are signed concurrently, and the passes over a tree until all its files must be signed. */
-const [updatesAtOnce, passesMax] = [8, 5];
+const updatesAtOnce = 8;
+const passesMax = 5;
 /** Files that are examined in one batch, and unsigned files that one pass collects. */
-const [coveredAtOnce, dueMax] = [10_000, 100_000];
+const coveredAtOnce = 10_000;
+const dueMax = 100_000;
 const filesPerStep = 1000;
 /** A file, and the signing rules that match it. */
 interface CoveredFile {

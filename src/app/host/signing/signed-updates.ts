@@ -41,7 +41,8 @@ import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.
  */
 const listBytesPerWeight = 1_048_576;
 /** Updates that may use CPU and disk concurrently: in all, and per publisher. */
-const [workAtOnce, workPerPublisher] = [8, 2];
+const workAtOnce = 8;
+const workPerPublisher = 2;
 
 /** Signing of an update restarts after this long without progress, milliseconds. */
 const timeoutMs = 180_000;

@@ -30,7 +30,8 @@ export function scheduleSigning(waiting: readonly UnsignedUpdate[]): ReadonlySet
   ranked.sort((a, b) => a.failures - b.failures || a.position - b.position);
   const chosen = new Set<Digest>();
   const sizes = new Map<PublicKey, number>();
-  let [size, hasLarge] = [0, false];
+  let size = 0;
+  let hasLarge = false;
   for (const update of ranked) {
     const isLarge = update.size > weightMax.perPublisher;
     const publisherSize = sizes.get(update.publisher) ?? 0;

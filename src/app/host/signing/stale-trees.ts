@@ -40,7 +40,8 @@ export class StaleTrees {
       const entry = lookup(archive.directories, role.state.trees, [tree]);
       return entry?.kind === "directory" ? entry.root : "";
     };
-    const [before, isFirst] = [this.#roots, this.#day === undefined];
+    const before = this.#roots;
+    const isFirst = this.#day === undefined;
     this.#roots = new Map(trees.map((tree) => [tree, `${rootOf(tree)} ${rootOf(noticesTree)}`]));
     this.#day = day;
     return isFirst ? [] : trees.filter((tree) => this.#roots.get(tree) !== before.get(tree));

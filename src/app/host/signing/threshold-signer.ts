@@ -29,7 +29,8 @@ import { thresholdKeyChannel } from "./threshold-key-service.ts";
 import { ThresholdPublisher } from "./threshold-publisher.ts";
 
 /** Delay before an unordered message is resubmitted, and the longest polling interval; milliseconds. */
-const [resubmitMs, pollMaxMs] = [2000, 60_000];
+const resubmitMs = 2000;
+const pollMaxMs = 60_000;
 /** Polling interval while this host waits for other writers to finish, milliseconds. */
 const pollMinMs = 30;
 /** Signing requests that one update runs concurrently. */

@@ -87,7 +87,8 @@ export class Archive {
 
   /** Yields the stored certified checkpoints, newest first. */
   *checkpoints(): Generator<CertifiedHead> {
-    const [start, end] = [stateKeys.checkpoint(0), stateKeys.checkpoint(2 ** 47)];
+    const start = stateKeys.checkpoint(0);
+    const end = stateKeys.checkpoint(2 ** 47);
     for (const [key, value] of this.#state.range({ start, end, reverse: true })) {
       const stored = this.#state.get(stateKeys.due(Number.parseInt(key.slice(2), 16)));
       const due = stored === undefined ? undefined : decodeDue(stored);
@@ -97,7 +98,8 @@ export class Archive {
 
   /** Returns the newest due checkpoint whose height is at most `height`. */
   dueUpTo(height: number): DueRecord | undefined {
-    const [start, end] = [stateKeys.due(0), stateKeys.due(2 ** 47)];
+    const start = stateKeys.due(0);
+    const end = stateKeys.due(2 ** 47);
     for (const [, value] of this.#state.range({ start, end, reverse: true })) {
       const due = decodeDue(value);
       if (due.ok && due.value.height <= height) return due.value;
@@ -359,8 +361,10 @@ export class Archive {
     height: number,
   ): { readonly from?: number; readonly until?: number } {
     const [tree = ""] = path.split("/");
-    const [history, inTree] = [new PathHistory(this.#state, tree), path.slice(tree.length + 1)];
-    const [last, next] = [history.last(inTree, height), history.next(inTree, height)];
+    const history = new PathHistory(this.#state, tree);
+    const inTree = path.slice(tree.length + 1);
+    const last = history.last(inTree, height);
+    const next = history.next(inTree, height);
     return {
       ...(last === undefined ? {} : { from: last.height }),
       ...(next === undefined ? {} : { until: next - 1 }),

@@ -142,9 +142,9 @@ export class HostStore {
         return this.#appendLog(record.record);
       case "guard":
         // A host signs again only once it has records of everything that it signed before.
-        assert(record.place >= this.#guard.place, "the guard's round never decreases");
+        assert(record.place >= this.#guard.signedUpTo, "the guard's round never decreases");
         this.#mayHaveSignedMore = false;
-        return this.#updateGuard({ place: record.place });
+        return this.#updateGuard({ signedUpTo: record.place });
       case "guard-checkpoint":
         assert(
           record.guard.size >= this.#guard.checkpoint.size,
@@ -192,9 +192,9 @@ export class HostStore {
   }
 
   #writeGuard(): Promise<void> {
-    const { place, checkpoint } = this.#guard;
+    const { signedUpTo, checkpoint } = this.#guard;
     return this.#guardFile.write({
-      round: place,
+      round: signedUpTo,
       // Stays set until the host signs a round again. Two cosignatures during recovery would otherwise make the guard
       // look intact, and after one more restart the host could sign a round twice.
       isReturning: this.#mayHaveSignedMore,
@@ -375,7 +375,10 @@ export class HostStore {
       (options.hasSignedElsewhere !== true || transition === "returns") &&
       !mustQueryPeers &&
       (options.self === undefined ||
-        network.consensus.isVouchedFor(records, { guard: this.#guard.place, self: options.self }));
+        network.consensus.isVouchedFor(records, {
+          guard: this.#guard.signedUpTo,
+          self: options.self,
+        }));
     this.#mayHaveSignedMore = !maySign;
     return {
       records,
@@ -493,7 +496,7 @@ export class HostStore {
    * Returns that position. The caller updates the state afterwards.
    */
   async #enter(network: Network): Promise<Position> {
-    this.#guard = { ...this.#guard, place: 0 };
+    this.#guard = { ...this.#guard, signedUpTo: 0 };
     // Each write fills one of the guard's two slots.
     await this.#writeGuard();
     await this.#writeGuard();

@@ -130,7 +130,7 @@ async function openWithGuard(resources: StoreResources, guardName: string): Prom
   const store = new HostStore({
     ...resources,
     guardFile,
-    guard: { place: row.round, checkpoint },
+    guard: { signedUpTo: row.round, checkpoint },
     hasFailureMarker,
   });
   return { store, isGuardIntact: isWhole };

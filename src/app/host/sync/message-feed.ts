@@ -134,7 +134,8 @@ export class MessageFeed {
   #cacheRecordIds(segment: Segment, results: readonly (Appended | undefined)[]): void {
     const newRecords = [...messagesOf(segment)].filter((_, nth) => results[nth]?.isNew === true);
     for (const wire of newRecords.slice(-recordIdsMax)) {
-      const [record, id] = [appendOf(wire), appendIdOf(wire)];
+      const record = appendOf(wire);
+      const id = appendIdOf(wire);
       if (record === undefined || id === undefined) continue;
       this.#recordIds.set(`${record.client} ${record.sequence}`, id);
     }

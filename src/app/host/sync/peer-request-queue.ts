@@ -48,7 +48,8 @@ export class PeerRequestQueue {
   }
 
   async #serve(request: LogRequest, peer: Author): Promise<void> {
-    const [key, last] = [keyOf(request), this.#served.get(peer)];
+    const key = keyOf(request);
+    const last = this.#served.get(peer);
     if (last?.key === key && performance.now() < last.untilMs) return;
     const transitMs = await this.#respond(request);
     this.#served.set(peer, { key, untilMs: performance.now() + transitMs });

@@ -50,7 +50,8 @@ export class OperatorChoices {
   }
 
   async reload(): Promise<void> {
-    const [local, accepted] = [new Map<Digest, string>(), new Set<Digest>()];
+    const local = new Map<Digest, string>();
+    const accepted = new Set<Digest>();
     for (const name of await listIfPresent(this.#directory).catch(refuse)) {
       const digest = name.slice(0, 64);
       if (!isDigest(digest)) continue;

@@ -61,7 +61,6 @@ export const bulkNodesRoute: Route<NoParams> = {
 };
 
 /** Requests many blobs or directory nodes from one server; see `requestBulk`. The caller must verify the bytes. */
-// biome-ignore lint/complexity/useMaxParams: the server, the kind and the digests are all required
 export function getBulk(
   server: string,
   kind: "blobs" | "nodes",

@@ -38,7 +38,8 @@ function leb128(number: number): readonly number[] {
 /** Returns no numbers if the last one is incomplete. */
 function readLeb128(bytes: Uint8Array): readonly number[] {
   const numbers: number[] = [];
-  let [number, weight] = [0, 1];
+  let number = 0;
+  let weight = 1;
   for (const byte of bytes) {
     [number, weight] = [number + (byte % 128) * weight, 128 * weight];
     if (byte >= 128) continue;
@@ -59,7 +60,8 @@ export function decodeCopies(text: unknown): readonly Copy[] | undefined {
     const [gap = 0, zigzag = 0, length = 0] = numbers.slice(i, i + 3);
     const last = copies.at(-1) ?? noCopy;
     const shift = zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
-    const [at, baseAt] = [last.at + last.length + gap, last.baseAt + last.length + gap + shift];
+    const at = last.at + last.length + gap;
+    const baseAt = last.baseAt + last.length + gap + shift;
     const fits = length > 0 && baseAt >= 0 && Math.max(at, baseAt) + length <= limits.blobBytesMax;
     if (!fits) return undefined;
     copies.push({ at, baseAt, length });

@@ -39,7 +39,6 @@ export interface CallOptions extends Omit<RequestOptions, "method"> {
  * Sends a request to an untrusted server, and returns the parsed reply. Throws `ServerError` for an error status, and
  * with status 200 for a reply that is too long (TOO_LONG) or does not parse (NOT_JSON, MALFORMED).
  */
-// biome-ignore lint/complexity/useMaxParams: the server, the endpoint and its parameters are all required
 export async function call<Params, Reply>(
   server: string,
   endpoint: Endpoint<Params, Reply>,
@@ -54,7 +53,6 @@ export async function call<Params, Reply>(
 }
 
 /** Like {@link call}, but returns the response unread. The caller must bound its body, and read or discard it. */
-// biome-ignore lint/complexity/useMaxParams: the same parameters as `call`
 export function callStreaming<Params>(
   server: string,
   route: Route<Params>,

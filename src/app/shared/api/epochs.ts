@@ -111,7 +111,10 @@ export interface EpochReport {
 }
 
 function epochSchema() {
-  const [text, count, digest, key] = [v.string(), field.natural(), field.digest(), field.key()];
+  const text = v.string();
+  const count = field.natural();
+  const digest = field.digest();
+  const key = field.key();
   const keys = v.array(key);
   const change = { id: digest, change: text };
   const configuration = v.object({

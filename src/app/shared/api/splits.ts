@@ -43,7 +43,8 @@ export interface SplitsReport {
 }
 
 function splitsSchema() {
-  const [text, texts] = [v.string(), field.texts()];
+  const text = v.string();
+  const texts = field.texts();
   const plan = v.object({
     id: text,
     size: v.number(),

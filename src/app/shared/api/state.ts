@@ -359,7 +359,8 @@ export const heightAtEndpoint: Endpoint<{ readonly tsMs: number }, number | unde
 };
 
 function policySchema() {
-  const [count, key] = [field.natural(), field.key()];
+  const count = field.natural();
+  const key = field.key();
   const approval = v.pipe(
     v.object({ needs: count, of: v.array(key) }),
     v.check(({ needs, of }) => needs <= of.length),

@@ -33,7 +33,8 @@ function firstCut(bytes: Uint8Array, bits: number): number {
   const normal = 1 << bits;
   const end = Math.min(bytes.length, 8 * normal);
   // The high bits of the hash depend on the most bytes.
-  const [strict, loose] = [-1 << (30 - bits), -1 << (34 - bits)];
+  const strict = -1 << (30 - bits);
+  const loose = -1 << (34 - bits);
   let hash = 0;
   for (let i = shortestCut(bits); i < end; i++) {
     hash = ((hash << 1) + (gear[bytes[i] as number] as number)) | 0;

@@ -57,7 +57,8 @@ export function* findCopies(blob: readonly Cut[], base: readonly Cut[]): Steps<r
   let at = 0;
   for (const cut of blob) {
     yield 1;
-    const [key, last] = [keyOf(cut), runs.at(-1) ?? { at: 0, baseAt: 0, length: 0 }];
+    const key = keyOf(cut);
+    const last = runs.at(-1) ?? { at: 0, baseAt: 0, length: 0 };
     // Among equal chunks, prefer the one that keeps the shift of the last run.
     const aligned = last.baseAt + at - last.at;
     const baseAt = keyAt.get(aligned) === key ? aligned : offsetOf.get(key);
@@ -92,7 +93,8 @@ function* indexCuts(cuts: readonly Cut[]): Steps<{
   const keyAt = new Map<number, string>();
   const offsetOf = new Map<string, number>();
   const longest = new Map<string, number>();
-  let [at, start] = [0, 0];
+  let at = 0;
+  let start = 0;
   for (const cut of cuts) {
     yield 1;
     const key = keyOf(cut);

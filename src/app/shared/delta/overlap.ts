@@ -33,7 +33,8 @@ const sizeFactorMax = 8;
 
 /** Whether two blobs could share many more bytes than their overlap, so that a search for copies may pay. */
 export function mayShareMore({ prefix, suffix }: Overlap, sizes: readonly number[]): boolean {
-  const [shorter, longer] = [Math.min(...sizes), Math.max(...sizes)];
+  const shorter = Math.min(...sizes);
+  const longer = Math.max(...sizes);
   return shorter - prefix - suffix > uncoveredBytesMax && longer <= sizeFactorMax * shorter;
 }
 
@@ -59,7 +60,6 @@ export async function findOverlap(
 }
 
 /** Counts the leading items of `chunks` that match the local blob at an offset of `shift` bytes. */
-// biome-ignore lint/complexity/useMaxParams: two blobs, and where in them
 async function countEqual(
   { size, chunkBytes, sums }: BlobSums,
   local: { readonly read: ReadLocal },
@@ -71,7 +71,8 @@ async function countEqual(
   const chunksPerRead = Math.max(1, Math.floor(windowBytes / chunkBytes));
   for (let done = 0; done < chunks.length; done += chunksPerRead) {
     const batch = chunks.slice(done, done + chunksPerRead);
-    const [first, last] = [Math.min(...batch), Math.max(...batch)];
+    const first = Math.min(...batch);
+    const last = Math.max(...batch);
     const bytes = await local.read(startOf(first) + shift, endOf(last) + shift);
     const isEqual = (i: number): boolean =>
       crc32(bytes.subarray(startOf(i) - startOf(first), endOf(i) - startOf(first))) === sums[i];

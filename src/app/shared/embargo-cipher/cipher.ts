@@ -19,7 +19,9 @@ export interface EmbargoBlob {
 
 const algorithm = "aes-256-ctr";
 const initialCounter: Uint8Array = new Uint8Array(16);
-const [countBytes, digestBytes, sizeBytes] = [4, 32, 6];
+const countBytes = 4;
+const digestBytes = 32;
+const sizeBytes = 6;
 const entryBytes = digestBytes + sizeBytes;
 
 /** Length of the stream that holds these blobs. */

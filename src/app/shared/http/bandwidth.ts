@@ -44,7 +44,8 @@ export function setTransferTimeout(run: () => void, ms: number): () => void {
   const { inbound, outbound } = currentBandwidth();
   let timer: NodeJS.Timeout;
   const wait = (remainingMs: number): void => {
-    const [inMs, outMs] = [inbound.heldMs, outbound.heldMs];
+    const inMs = inbound.heldMs;
+    const outMs = outbound.heldMs;
     timer = setTimeout(() => {
       const heldMs = Math.max(inbound.heldMs - inMs, outbound.heldMs - outMs);
       if (heldMs >= 1) wait(Math.min(remainingMs, Math.ceil(heldMs)));

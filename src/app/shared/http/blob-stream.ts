@@ -57,7 +57,8 @@ export class BlobStreamReader {
   async item(): Promise<BlobItem | undefined> {
     if (this.#position === this.#piece.length && !(await this.#fill())) return undefined;
     const header = await this.read(itemHeaderBytes);
-    const [start, size] = [Number(header.readBigUInt64BE(32)), Number(header.readBigUInt64BE(40))];
+    const start = Number(header.readBigUInt64BE(32));
+    const size = Number(header.readBigUInt64BE(40));
     if (start > size) throw new CodedError("MALFORMED", "an item starts after the end of its blob");
     return { digest: header.toString("hex", 0, 32) as Digest, start, size };
   }

@@ -33,7 +33,9 @@ export async function* enforceMinimumRate(
   onProgress?: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
   const now = transferClock();
-  let [bytes, waitedMs, waitStartMs] = [0, 0, now()];
+  let bytes = 0;
+  let waitedMs = 0;
+  let waitStartMs = now();
   for await (const piece of body) {
     bytes += piece.length;
     onProgress?.(piece.length);

@@ -8,7 +8,6 @@ export class ServerError extends CodedError {
   override readonly name = "ServerError";
   readonly status: number;
   readonly url: string;
-  // biome-ignore lint/complexity/useMaxParams: an error has these four facts
   constructor(url: string, status: number, code: string, detail: string) {
     super(code, `${url}: ${detail}`);
     this.url = url;

@@ -9,7 +9,8 @@ import {
 /** Largest signature block that is parsed, bytes. */
 const blockBytesMax = 16_384;
 /** A packet tag and a subpacket type. */
-const [signatureTag, issuerFingerprint] = [2, 33];
+const signatureTag = 2;
+const issuerFingerprint = 33;
 
 /** The content of an `InRelease` or `Release.gpg` file. */
 export interface SignatureFile {

@@ -11,7 +11,9 @@ export function decodeLatin1(path: string, bytes: Uint8Array): string {
 /** The inverse of {@link decodeLatin1}. */
 export const encodeLatin1 = (text: string): Uint8Array => Buffer.from(text, "latin1");
 
-const [newline, blank, dash] = [10, 32, 45];
+const newline = 10;
+const blank = 32;
+const dash = 45;
 /** Whether a byte is a blank, a tab or a carriage return. */
 const isBlank = (byte: number | undefined): boolean => byte === blank || byte === 9 || byte === 13;
 
@@ -37,7 +39,8 @@ export function dashEscaped(text: Uint8Array): Uint8Array {
   for (let offset = text.indexOf(dash); offset >= 0; offset = text.indexOf(dash, offset + 1))
     if (offset === 0 || text[offset - 1] === newline) dashes++;
   const output = new Uint8Array(text.length + 2 * dashes);
-  let [from, to] = [0, 0];
+  let from = 0;
+  let to = 0;
   for (let offset = text.indexOf(dash); offset >= 0; offset = text.indexOf(dash, offset + 1)) {
     if (offset !== 0 && text[offset - 1] !== newline) continue;
     output.set(text.subarray(from, offset), to);

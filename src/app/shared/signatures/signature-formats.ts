@@ -87,7 +87,8 @@ function sshKey(key: Key): string {
 }
 
 const ssh: SignatureFormat = async function* (file, key) {
-  const [magic, header] = [utf8("SSHSIG"), [sshString("file"), sshString(""), sshString("sha512")]];
+  const magic = utf8("SSHSIG");
+  const header = [sshString("file"), sshString(""), sshString("sha512")];
   const digest = await file.hash("sha512");
   const signature = singleSignature(yield [concatBytes([magic, ...header, sshString(digest)])]);
   const value = concatBytes([sshString("ssh-ed25519"), sshString(signature)]);

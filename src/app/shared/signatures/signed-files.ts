@@ -46,7 +46,8 @@ const signatureBytesMin: Readonly<Record<SignatureForm, number>> = {
 };
 /** A change list may have this many changes, however short they are. */
 const uncheckedChangesMax = 64;
-const [pathsPerStep, generatedPerStep] = [1000, 100];
+const pathsPerStep = 1000;
+const generatedPerStep = 100;
 
 type FileLeaf = Extract<Leaf, { kind: "file" }>;
 

@@ -65,7 +65,8 @@ export class UpdateView {
   keptSignature(signaturePath: string): Leaf | undefined {
     if (this.changes.has(signaturePath)) return this.#leafAfter(signaturePath);
     const path = signedFile(signaturePath);
-    const [before, after] = [this.#tree.leafAt(path), this.#leafAfter(path)];
+    const before = this.#tree.leafAt(path);
+    const after = this.#leafAfter(path);
     const isSame =
       before?.kind === "file" && after?.kind === "file" && before.digest === after.digest;
     return isSame ? this.#tree.leafAt(signaturePath) : undefined;

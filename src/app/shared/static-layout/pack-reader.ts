@@ -59,7 +59,8 @@ export class PackReader {
     { pack, start, size }: { readonly pack: number; readonly start: number; readonly size: number },
     needed: number,
   ): Promise<Uint8Array> {
-    const [cache, key] = [size === blockBytes ? this.#blocks : this.#packs, `${pack} ${start}`];
+    const cache = size === blockBytes ? this.#blocks : this.#packs;
+    const key = `${pack} ${start}`;
     const fetch = async (query: string): Promise<Uint8Array> => {
       const { bytes, isWhole } = await this.#get(
         `packs/${pack}${query}`,

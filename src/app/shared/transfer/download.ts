@@ -25,7 +25,6 @@ export interface RangeResponse {
 }
 
 /** Requests a range of a blob from one source. Throws `ServerError` if the source responds with an error. */
-// biome-ignore lint/complexity/useMaxParams: from where, what, which bytes and how are all required
 export async function downloadRange(
   source: string,
   { digest, size }: { readonly digest: Digest; readonly size: number },

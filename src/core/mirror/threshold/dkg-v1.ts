@@ -71,7 +71,8 @@ export class DkgV1 implements DkgRules {
   *#onDealing(message: KeyMessage<"deals">, key: ThresholdKey): Steps<string | undefined> {
     const { ledger, config } = this.#records;
     const { key: name, index, body } = message;
-    const [current, session] = [this.#currentSharing(name), this.#session(name)];
+    const current = this.#currentSharing(name);
+    const session = this.#session(name);
     if (key.round > 0 && key.epoch === this.#epoch) return "NOT_PENDING";
     if (body.to !== configurationDigest(config.configuration)) return "OTHER_EPOCH";
     if (session.faulty.has(index)) return "KNOWN_LIAR";
@@ -109,7 +110,8 @@ export class DkgV1 implements DkgRules {
   ): string | undefined {
     const isLate = round !== key.round;
     if (isLate && key.epoch !== this.#epoch) return "OTHER_EPOCH";
-    const [current, session] = [this.#currentSharing(name), this.#session(name)];
+    const current = this.#currentSharing(name);
+    const session = this.#session(name);
     const shares = isLate ? current : session;
     const hasAllDealings = isLate || session.completeSinceMs > 0;
     if (shares === undefined || !hasAllDealings || !areDealers(shares, body.dealers))

@@ -282,7 +282,8 @@ export class Shareholder {
 }
 
 /** How long a writer waits before it signs in a later attempt, and how long it remembers that attempt, milliseconds. */
-const [attemptTimeoutMs, attemptMemoryMs] = [100, 60_000];
+const attemptTimeoutMs = 100;
+const attemptMemoryMs = 60_000;
 /** The maximum number of new messages that one poll builds. */
 const newMessagesMax = 2;
 /** How often a signing request is sent afresh, milliseconds. */

@@ -213,8 +213,10 @@ function matches(
     fits,
   }: { isAny: (token: string) => boolean; fits: (token: string, item: string) => boolean },
 ): boolean {
-  let [patternIndex, itemIndex] = [0, 0];
-  let [wildcardIndex, wildcardStart] = [-1, 0];
+  let patternIndex = 0;
+  let itemIndex = 0;
+  let wildcardIndex = -1;
+  let wildcardStart = 0;
   while (itemIndex < items.length) {
     const token = pattern[patternIndex];
     if (token !== undefined && isAny(token)) {

@@ -24,7 +24,8 @@ export function* changesBetween(
       continue;
     }
     const path = prefix + item.name;
-    const [old, leaf] = [leafOf(item.before), leafOf(item.after)];
+    const old = leafOf(item.before);
+    const leaf = leafOf(item.after);
     const expect = old === undefined ? "absent" : fingerprint(old);
     if (expect !== (leaf === undefined ? "absent" : fingerprint(leaf)))
       yield { path, leaf, expect };
@@ -40,7 +41,8 @@ export function* collectingChanges(
   max: { readonly changes: number; readonly bytes: number },
 ): Steps<{ readonly changes: readonly Change[]; readonly isComplete: boolean }> {
   const changes: Change[] = [];
-  let [bytes, isComplete] = [0, true];
+  let bytes = 0;
+  let isComplete = true;
   for (const item of changesBetween(store, roots)) {
     if (typeof item === "number") {
       yield item;

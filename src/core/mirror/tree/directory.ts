@@ -154,7 +154,8 @@ export class DirectoryStore implements Directories {
     const [old, current] = nodes as [DirectoryNode, DirectoryNode];
     if (old.kind === "bucket" && current.kind === "bucket")
       return yield* pairByName(old.entries, current.entries);
-    const [left, right] = [childrenOf(old, depth), childrenOf(current, depth)];
+    const left = childrenOf(old, depth);
+    const right = childrenOf(current, depth);
     for (let i = 0; i < 16; i++) yield* this.comparing(left[i], right[i], depth + 1);
   }
 

@@ -217,7 +217,8 @@ export class PathHistory {
     limit: number,
   ): Iterable<readonly [string, Uint8Array]> {
     const hashed = hashedPath(this.#tree, path);
-    const [start, end] = [stateKeys.history(hashed, from), stateKeys.history(hashed, to)];
+    const start = stateKeys.history(hashed, from);
+    const end = stateKeys.history(hashed, to);
     return this.#store.range({ start, end, reverse, limit });
   }
 }

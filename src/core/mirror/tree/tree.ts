@@ -77,7 +77,8 @@ export function* differences(
   const before = new Map(store.list(roots.before).map(({ name, entry }) => [name, entry]));
   const after = new Map(store.list(roots.after).map(({ name, entry }) => [name, entry]));
   for (const name of [...new Set([...before.keys(), ...after.keys()])].sort(compareText)) {
-    const [old, current] = [before.get(name), after.get(name)];
+    const old = before.get(name);
+    const current = after.get(name);
     const leaves = { before: leafOf(old), after: leafOf(current) };
     if (!sameOrBothAbsent(leaves.before, leaves.after)) yield { path: prefix + name, ...leaves };
     yield* differences(

@@ -4,7 +4,8 @@
  */
 const prefixLength = 22;
 /** With these, about one absent key in 250 passes a filter. */
-const [bitsPerKey, probes] = [12, 6];
+const bitsPerKey = 12;
+const probes = 6;
 
 /** Hashes the prefix of a key, by FNV-1a. The hash is part of the data format. */
 export function prefixHash(key: string): number {

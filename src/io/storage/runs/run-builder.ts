@@ -14,7 +14,8 @@ export interface RunSizes {
 /** Bytes of a block's first page that its count, its checksum and LMDB's header take. */
 const overheadBytes = 32;
 /** A block ends only if it fills its pages to this degree, or has `blockPagesMax` of them. */
-const [fillMin, blockPagesMax] = [0.85, 4];
+const fillMin = 0.85;
+const blockPagesMax = 4;
 
 /** Writes entries in ascending key order to a run. */
 export class RunBuilder {

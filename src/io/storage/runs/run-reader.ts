@@ -95,7 +95,8 @@ export class RunReader {
 
 /** Yields the indices of the separators whose pages may have keys of a range, in the order of the range. */
 function* covering(keys: SortedTable, { start, end, reverse }: KeyRange): Generator<number> {
-  const [low, high] = [Math.max(0, floorIndex(keys, start)), floorIndex(keys, end)];
+  const low = Math.max(0, floorIndex(keys, start));
+  const high = floorIndex(keys, end);
   for (let i = low; i <= high; i++) yield reverse === true ? high - (i - low) : i;
 }
 

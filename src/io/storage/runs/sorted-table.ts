@@ -3,7 +3,9 @@ export type RunEntry = readonly [key: string, value: Uint8Array | undefined];
 
 // A table is its entries, the offset of each, and their number. An entry is a head, the key in UTF-8, and the value.
 // The head is twice the length of the key, plus one for a tombstone.
-const [headBytes, offsetBytes, countBytes] = [2, 4, 4];
+const headBytes = 2;
+const offsetBytes = 4;
+const countBytes = 4;
 
 /** Returns the bytes that an entry adds to a table. It is exact for a key in ASCII. */
 export function entryBytes([key, value]: RunEntry): number {
@@ -75,7 +77,8 @@ export class SortedTable {
 
 /** Returns the index of the last key that is at most `key`; -1 if there is none. */
 export function floorIndex(keys: SortedTable, key: string): number {
-  let [low, high] = [0, keys.length];
+  let low = 0;
+  let high = keys.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     if (keys.isAtMost(middle, key)) low = middle + 1;

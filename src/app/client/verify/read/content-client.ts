@@ -201,7 +201,8 @@ export class ContentClient {
    */
   async #fetchFromSeveral(file: ChunkedFile, sink: BlobSink): Promise<boolean> {
     try {
-      const [list, start] = [await this.chunkList(file), await sink.offset()];
+      const list = await this.chunkList(file);
+      const start = await sink.offset();
       if (start >= file.size) return false;
       const range = { file, list, start, end: file.size, hashBefore: await sink.hash() };
       for await (const piece of streamChunks(this.pool, range)) await sink.write(piece);

@@ -50,7 +50,6 @@ interface BulkRequest {
 }
 
 /** Fetches many small items by digest from untrusted servers. Yields each verified item, in no particular order. */
-// biome-ignore lint/complexity/useMaxParams: only requests for nodes have the last one
 export function fetchBulk(
   pool: ServerPool,
   kind: BulkRequest["kind"],
@@ -60,7 +59,8 @@ export function fetchBulk(
   return readAhead(readAheadBytes, async (queue) => {
     const all = [...new Set(digests)];
     for (let [first, count] = [0, bulkCount]; first < all.length; ) {
-      const [missing, startedMs] = [new Set(all.slice(first, first + count)), performance.now()];
+      const missing = new Set(all.slice(first, first + count));
+      const startedMs = performance.now();
       while (missing.size > 0) await requestOnce(pool, { kind, missing, queue, related });
       first += count;
       count = performance.now() - startedMs < quickGroupMs ? limits.bulkDigestsMax : bulkCount;

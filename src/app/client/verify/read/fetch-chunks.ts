@@ -112,7 +112,9 @@ async function* receiveChunks(
   try {
     if (response.start !== start)
       throw fault("UNEXPECTED_ANSWER", "the server ignored the Range header");
-    let [offset, parts, length] = [start, [] as Uint8Array[], 0];
+    let offset = start;
+    let parts = [] as Uint8Array[];
+    let length = 0;
     for await (const piece of response.pieces) {
       if (offset + length + piece.length > end)
         throw fault("TOO_LONG", `the response is longer than ${end - start} bytes`);

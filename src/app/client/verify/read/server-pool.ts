@@ -34,7 +34,6 @@ const liesMax = 256;
 export class NoHonestServerError extends CodedError {
   override readonly name = "NoHonestServerError";
   readonly lies: readonly Lie[];
-  // biome-ignore lint/complexity/useMaxParams: the first three are public
   constructor(
     description: string,
     lies: readonly Lie[],
@@ -89,7 +88,6 @@ export class ServerPool {
   }
 
   /** Records a response that failed verification, ranks the server last, and calls `onLie`. */
-  // biome-ignore lint/complexity/useMaxParams: the four fields of a `Lie`; the signature is public
   lie(server: string, code: string, detail: string, url?: string): Lie {
     const lie = { server, code, detail, url };
     this.#ranking.record(server, "invalid");
@@ -227,7 +225,8 @@ export class ServerPool {
       readonly onSlow: () => void;
     },
   ): Promise<T> {
-    const [lies, reasons]: [Lie[], string[]] = [[], []];
+    const lies: Lie[] = [];
+    const reasons: string[] = [];
     const { responses, errors } = await fanOut<string, T>({
       selector: new OrderedSelector(this.order),
       signal: options.signal,

@@ -74,7 +74,8 @@ export class Sources {
   #indexOf(server: string, directory: string, trust: Trust): StaticIndex {
     const known = this.#mirrors.get(server)?.index;
     if (known?.directory === directory) return known;
-    const [hints, timeoutMs] = [this.hints, this.#timeoutMs];
+    const hints = this.hints;
+    const timeoutMs = this.#timeoutMs;
     hints.isEnabled = true;
     const refresh = () => this.head(server, undefined, { timeoutMs });
     const index = new StaticIndex({ directory, trust, hints, timeoutMs, refresh });

@@ -62,7 +62,9 @@ async function* fetchInOrder(
   { file, list, start, end }: ChunkRange,
   suspects: Set<string>,
 ): AsyncGenerator<Uint8Array> {
-  const [shares, changed, cancel] = [new SourceShares(), new Notifier(), new AbortController()];
+  const shares = new SourceShares();
+  const changed = new Notifier();
+  const cancel = new AbortController();
   const { signal } = cancel;
   setMaxListeners(0, signal);
   const concurrent = downloads.get(pool) ?? { count: 0, chunks: 0 };
@@ -81,7 +83,8 @@ async function* fetchInOrder(
     if (index * limits.blobChunkBytes >= start) suspects.add(server);
   };
   const request = async (first: number, count: number, preferred?: string): Promise<void> => {
-    const [onEnd, startedMs] = [shares.begin(preferred ?? ""), performance.now()];
+    const onEnd = shares.begin(preferred ?? "");
+    const startedMs = performance.now();
     await fetchChunks(pool, { file, list, first, count, preferred, onChunk, onMismatch, signal });
     onEnd(count * limits.blobChunkBytes, performance.now() - startedMs);
     fill();

@@ -120,7 +120,8 @@ function advance(visit: Visit, read: ReadNode): boolean {
   for (const side of [before, after]) readLevel(side, read);
   if (before.nodes.length > 0) {
     // A node that both versions have holds the same entries in both.
-    const [old, current] = [new Set(before.nodes), new Set(after.nodes)];
+    const old = new Set(before.nodes);
+    const current = new Set(after.nodes);
     before.nodes = before.nodes.filter((digest) => !current.has(digest));
     after.nodes = after.nodes.filter((digest) => !old.has(digest));
   }

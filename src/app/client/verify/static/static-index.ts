@@ -163,7 +163,8 @@ export class StaticIndex {
 
   /** Reads the mirror's trees until it has a hint for each digest. */
   async search(digests: Iterable<Digest>): Promise<void> {
-    const [{ head, layout, readNode }, { hints }] = [this.newest, this.#options];
+    const { head, layout, readNode } = this.newest;
+    const { hints } = this.#options;
     const missing = new Set(digests);
     const stack = head.trees ? [{ root: head.trees, ref: layout.nodes, path: "" }] : [];
     const visit = (child: ChildPath, ref: Ref | null | undefined): void => {
@@ -211,7 +212,8 @@ async function nodeAt(
   if (slot?.entry.kind !== "directory") return undefined;
   let at = { root: slot.entry.root, ref: slot.ref };
   for (const digit of path.slice(split)) {
-    const [{ node, children }, i] = [await state.readNode(at), Number.parseInt(digit, 16)];
+    const { node, children } = await state.readNode(at);
+    const i = Number.parseInt(digit, 16);
     const child = node.kind === "inner" ? node.children[i] : undefined;
     if (!child) return undefined;
     at = { root: child.root, ref: children[i] ?? null };

@@ -44,7 +44,8 @@ export interface ClockReading {
 }
 
 /** Timeouts in milliseconds, for one writer and for all. The total is at least half a timeout per writer. */
-const [timeoutMs, totalTimeoutMs] = [700, 3000];
+const timeoutMs = 700;
+const totalTimeoutMs = 3000;
 
 /** A valid response, the offset of the true time that it claims, and its form for reports. */
 interface TimeSample {
@@ -105,7 +106,8 @@ async function readWriterClock(
 ): Promise<{ readonly clock: HostClock; readonly sample?: TimeSample }> {
   const rand = randomBytes(32);
   const request = requestTime(key, previous === undefined ? rand : nextNonce(previous, rand));
-  const [sentMs, startMs] = [Date.now(), performance.now()];
+  const sentMs = Date.now();
+  const startMs = performance.now();
   const failure = (problem: string) => ({ clock: { name, key, offset: undefined, problem } });
   const response = await postTimeRequest(http, request, options.deadline).catch((error: unknown) =>
     String(error),

@@ -213,7 +213,8 @@ function reportedConvictions(head: unknown): ReadonlyMap<PublicKey, Digest> {
   const reported = fieldOf(head, "convicted");
   if (!Array.isArray(reported)) return new Map();
   const rows = reported.slice(0, limits.committeeWritersMax).flatMap((item: unknown) => {
-    const [key, evidence] = [fieldOf(item, "key"), fieldOf(item, "evidence")];
+    const key = fieldOf(item, "key");
+    const evidence = fieldOf(item, "evidence");
     return isPublicKey(key) && isDigest(evidence) ? [[key, evidence] as const] : [];
   });
   return new Map(rows);

@@ -33,7 +33,8 @@ export function checkAge(
   },
 ): void {
   if (maxAgeS === Number.POSITIVE_INFINITY) return;
-  const [nowS, earliestNowS] = [Math.floor(nowMs / 1000), Math.max(leaseS, seenS)];
+  const nowS = Math.floor(nowMs / 1000);
+  const earliestNowS = Math.max(leaseS, seenS);
   const behindS = earliestNowS - nowS;
   // A clock may be a little off, but not enough to change the result.
   if (behindS > Math.max(5, maxAgeS / 10))

@@ -231,7 +231,8 @@ export async function compareWithMark(
 ): Promise<Result<void>> {
   const refounding = refoundingAfter(trust, mark);
   if (refounding !== undefined) throw refounding;
-  const [headEpoch, markEpoch] = [epochOfNote(head.note, trust), epochOfNote(mark.note, trust)];
+  const headEpoch = epochOfNote(head.note, trust);
+  const markEpoch = epochOfNote(mark.note, trust);
   if (headEpoch < markEpoch)
     throw new StaleError(
       "ROLLED_BACK",
@@ -286,7 +287,8 @@ function epochOfNote(note: string, { network }: Trust): number {
 
 /** Evidence against every writer that cosigned both notes: two roots for one log size. */
 function contradictions({ network }: Trust, older: string, newer: string): readonly Uint8Array[] {
-  const [first, second] = [readNote(older), readNote(newer)];
+  const first = readNote(older);
+  const second = readNote(newer);
   if (!first.ok || !second.ok) return [];
   const { size, epoch } = second.value.checkpoint;
   const epochNetwork = epochOf(network, epoch);
@@ -297,10 +299,8 @@ function contradictions({ network }: Trust, older: string, newer: string): reado
     return line && { root: note.checkpoint.root, timeS: line.timeS, signature: line.signature };
   };
   return epochNetwork.cosigners.flatMap(({ name }, i) => {
-    const [olderSignature, newerSignature] = [
-      cosignature(first.value, name),
-      cosignature(second.value, name),
-    ];
+    const olderSignature = cosignature(first.value, name);
+    const newerSignature = cosignature(second.value, name);
     if (olderSignature === undefined || newerSignature === undefined) return [];
     const evidence = {
       kind: "contradicting-checkpoint",

@@ -11,7 +11,8 @@ import type { EpochTrust } from "./epoch-trust.ts";
 import { fetchLeaves } from "./tiles.ts";
 
 /** Time for a server to send its hops or its base, and to send the leaves after a commit; milliseconds. */
-const [reportMs, leavesMs] = [5000, 30_000];
+const reportMs = 5000;
+const leavesMs = 30_000;
 /** Bytes of the leaves after a commit that are accepted from one server. */
 const laterBytesMax = 16 * 2 ** 20;
 

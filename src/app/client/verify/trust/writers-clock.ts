@@ -79,7 +79,8 @@ export class WritersClock {
     const isRight =
       agreed !== undefined && agreed.fromMs < toleratedMs && agreed.toMs > -toleratedMs;
     const aheadMs = agreed === undefined || isRight ? 0 : (agreed.fromMs + agreed.toMs) / 2;
-    const [atMs, upMs] = [Date.now(), performance.now()];
+    const atMs = Date.now();
+    const upMs = performance.now();
     this.#lastComparison = { atMs, upMs, isRight: agreed !== undefined, aheadMs };
     if (aheadMs === 0) await this.#file?.write(this.#lastComparison);
     else this.#onWrong(aheadMs);

@@ -184,7 +184,8 @@ export class MetadataWriter {
   ): Promise<State> {
     const store = new PackStore(this.#packs, (await listPacks(this.#packs)).at(-1)?.id ?? 0);
     if (old !== undefined) await store.reopen();
-    const [pool, trust] = [poolOf(client), trustOfHead(head)];
+    const pool = poolOf(client);
+    const trust = trustOfHead(head);
     const { trees: root, tsMs, logSize } = head;
     const logRoot = Buffer.from(head.logRoot).toString("base64");
     const oldLog = { ref: old?.log ?? null, size: old?.logSize ?? 0 };

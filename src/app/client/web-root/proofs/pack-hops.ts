@@ -19,7 +19,8 @@ export async function packHops(
     if (page !== null) kept.push(...(await store.read(page)).children);
   const stored = kept.length;
   while (kept.length > 0 && !(await endsInLineage(kept, store, { network, verifier }))) kept.pop();
-  const [count, from] = [network.epoch - kept.length, epochOf(network, kept.length)];
+  const count = network.epoch - kept.length;
+  const from = epochOf(network, kept.length);
   if (count <= 0 || from === undefined)
     return kept.length === stored ? old : store.appendList([], kept);
   if (count <= hops.length) return store.appendList(hops.slice(-count), kept);
@@ -39,11 +40,9 @@ async function endsInLineage(
   store: PackStore,
   { network, verifier }: Trust,
 ): Promise<boolean> {
-  const [last, from, to] = [
-    hops.at(-1),
-    epochOf(network, hops.length - 1),
-    epochOf(network, hops.length),
-  ];
+  const last = hops.at(-1);
+  const from = epochOf(network, hops.length - 1);
+  const to = epochOf(network, hops.length);
   if (!last || from === undefined || to === undefined) return false;
   const next = verifyHop({ network: from, verifier }, (await store.read(last)).data);
   return (

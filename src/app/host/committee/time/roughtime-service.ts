@@ -11,7 +11,8 @@ import { timeEndpoint } from "../../../shared/api/index.ts";
 import { bodyOf, sendResult } from "../../gateway/index.ts";
 
 /** Validity of one delegated key, and how far the clock may be set back meanwhile; seconds. */
-const [delegationS, setBackS] = [86_400, 3600];
+const delegationS = 86_400;
+const setBackS = 3600;
 
 /**
  * A Roughtime server (RFC 10049): responds with the time, and a signature that clients and third parties can verify.

@@ -116,7 +116,9 @@ async function findChunkList(
 
 /** Yields the stored nodes among `digests`, each once, up to `bulkBytesMax`, as fast as the client reads them. */
 function* bulkNodes(host: GatewayHost, digests: readonly Digest[]): Generator<Buffer> {
-  let [bytes, parts, partBytes] = [0, [] as Uint8Array[], 0];
+  let bytes = 0;
+  let parts = [] as Uint8Array[];
+  let partBytes = 0;
   for (const digest of new Set(digests)) {
     const node = host.archive.nodes(digest);
     if (node === undefined) continue;

@@ -18,7 +18,8 @@ interface FileLookup {
 }
 
 /** How long a request waits for the index, milliseconds: a lookup, and a request for just any small file. */
-const [lookupWaitMs, sampleWaitMs] = [20_000, 2000];
+const lookupWaitMs = 20_000;
+const sampleWaitMs = 2000;
 
 /** Serves the locations of published files, by digest and by name. */
 export function fileLocationsRoute(server: FastifyInstance, currentIndex: () => FileLookup): void {

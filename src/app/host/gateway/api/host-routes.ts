@@ -91,7 +91,8 @@ function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): v
   const headerRequests = new FairLimiter(1);
   server.get(commitsEndpoint.route, async (request, reply) => {
     const query = request.query as Readonly<Record<string, string | undefined>>;
-    const [commit, size] = [parseNatural(query["after"]), parseNatural(query["size"] ?? "0")];
+    const commit = parseNatural(query["after"]);
+    const size = parseNatural(query["size"] ?? "0");
     const leaseS =
       query["lease"] === undefined ? Number.MAX_SAFE_INTEGER : parseNatural(query["lease"]);
     if (commit === undefined || size === undefined || leaseS === undefined)

@@ -141,7 +141,8 @@ function proofRoutes(server: FastifyInstance, currentHost: () => GatewayHost): v
         "BAD_REQUEST",
         "a consistency proof needs two sizes: the first above 0, the second no smaller",
       );
-    const [older, newer] = [archive.checkpoint(from), archive.checkpoint(to)];
+    const older = archive.checkpoint(from);
+    const newer = archive.checkpoint(to);
     if (older === undefined || newer === undefined)
       return refuseCode(
         reply,

@@ -78,7 +78,8 @@ export function neighbourRoutes(server: FastifyInstance, currentHost: () => Neig
     const { digest } = request.params as { digest: string };
     const { bytes } = request.query as { bytes?: string };
     const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
-    const [from, to] = [Number(start), Number(end)];
+    const from = Number(start);
+    const to = Number(end);
     if (!isDigest(digest) || !(from < to) || to - from > partBytesMax)
       return refuseCode(
         reply,

@@ -16,7 +16,9 @@ import { refuseCode } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Heights and log leaves that one request reads at most, and updates whose signature it checks. */
-const [heightsMax, leavesMax, updatesMax] = [5000, 1000, 16];
+const heightsMax = 5000;
+const leavesMax = 1000;
+const updatesMax = 16;
 
 /** Tells whether an embargoed release was refused. Nobody waits for its receipt, and it makes no height. */
 export function refusedReleaseRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {

@@ -64,10 +64,8 @@ export function serveBareRequests(framework: FastifyInstance, cache: FastRespons
 export function responseHead(server: Server, status: number, headers: readonly string[]): string {
   let head = `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n`;
   for (let i = 0; i < headers.length; i += 2) head += `${headers[i]}: ${headers[i + 1]}\r\n`;
-  const [date, timeoutS] = [
-    new Date(Date.now()).toUTCString(),
-    Math.floor(server.keepAliveTimeout / 1000),
-  ];
+  const date = new Date(Date.now()).toUTCString();
+  const timeoutS = Math.floor(server.keepAliveTimeout / 1000);
   return `${head}Date: ${date}\r\nConnection: keep-alive\r\nKeep-Alive: timeout=${timeoutS}\r\n\r\n`;
 }
 
@@ -180,7 +178,8 @@ class BareConnection {
   }
 
   #onTimeout(): void {
-    const [socket, { server }] = [this.#socket, this.#deps];
+    const socket = this.#socket;
+    const { server } = this.#deps;
     if (this.#fields === undefined) return this.#handOver();
     if (this.#isReading) return this.#keepAlive();
     if (socket.writableLength === 0 || socket.timeout === server.timeout)

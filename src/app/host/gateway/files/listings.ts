@@ -93,7 +93,8 @@ function* filterByName(entries: readonly NamedEntry[], text: string): Steps<Name
 
 /** Returns the index of the first entry whose name sorts after `after`. */
 function firstAfter(entries: readonly NamedEntry[], after: string): number {
-  let [low, high] = [0, entries.length];
+  let low = 0;
+  let high = entries.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (compareText(entries[middle]?.name ?? "", after) <= 0) low = middle + 1;

@@ -18,7 +18,8 @@ function splitPin(
  * of a height in POSIX milliseconds.
  */
 export function heightAt(tsMs: number, newest: number, timeAt: (height: number) => number): number {
-  let [low, high] = [0, newest];
+  let low = 0;
+  let high = newest;
   while (low < high) {
     const middle = Math.ceil((low + high) / 2);
     if (timeAt(middle) <= tsMs) low = middle;

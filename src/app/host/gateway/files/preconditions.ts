@@ -13,7 +13,8 @@ export function arePreconditionsMet(
 ): boolean {
   const { "if-match": match, "if-unmodified-since": since } = headers;
   if (match !== undefined) return hasTag(match, current.etag);
-  const [sinceMs, changedMs] = [parseHttpDate(since), Date.parse(current.lastModified)];
+  const sinceMs = parseHttpDate(since);
+  const changedMs = Date.parse(current.lastModified);
   return sinceMs === undefined || Number.isNaN(changedMs) || changedMs <= sinceMs;
 }
 

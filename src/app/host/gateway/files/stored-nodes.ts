@@ -75,7 +75,8 @@ function childIn(node: Buffer, slot: number): Digest | undefined {
 function entryIn(node: Buffer, root: Digest, name: string): Entry | undefined {
   const length = Buffer.byteLength(name);
   for (let offset = headEnd(node, 2); offset < node.length; ) {
-    const [start, end] = [headEnd(node, offset + 1), itemEnd(node, offset)];
+    const start = headEnd(node, offset + 1);
+    const end = itemEnd(node, offset);
     if (
       argumentAt(node, offset + 1) === length &&
       node.toString("utf8", start, start + length) === name

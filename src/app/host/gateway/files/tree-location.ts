@@ -78,7 +78,8 @@ export function resolvePath(
       const message = `no such file or directory at height ${location.record.height}`;
       return { status: 404, code: "NOT_FOUND", message, isAbsent: via.length === 0 };
     }
-    const [reached, rest] = [names.slice(0, depth - 1), names.slice(depth - 1)];
+    const reached = names.slice(0, depth - 1);
+    const rest = names.slice(depth - 1);
     via.push(reached.join("/"));
     if (entry.kind !== "link") {
       if (rest.length === 0) return { entry, names, via };

@@ -219,7 +219,8 @@ function findIndexFile(
     const file = host.archive.entry(location.record, location.tree, names);
     return file?.kind === "file" ? { names, file, type: undefined, isRequested: false } : undefined;
   };
-  const [html, json] = [lookUp("index.html"), lookUp("index.json")];
+  const html = lookUp("index.html");
+  const json = lookUp("index.json");
   if (json === undefined) return html;
   const vary = reply.getHeader("vary");
   reply.header("vary", typeof vary === "string" ? `${vary}, accept` : "accept");
@@ -234,7 +235,6 @@ function findIndexFile(
   return { ...json, type: isRequested ? type : "application/json", isRequested };
 }
 
-// biome-ignore lint/complexity/useMaxParams: what is served, where, and as what
 async function serveFile(
   context: PathContext,
   location: TreeLocation,
@@ -266,7 +266,6 @@ async function serveFile(
   return sendFile(context, response);
 }
 
-// biome-ignore lint/complexity/useMaxParams: what is served, where, and as what
 function describeRewrite(
   { host, path }: PathContext,
   { names, tree, record, isPinned }: TreeLocation,

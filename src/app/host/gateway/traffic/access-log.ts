@@ -73,7 +73,8 @@ export class AccessLog {
   }
 
   async #reopen(): Promise<void> {
-    const [previous, { path, warn }] = [this.#file, this.#options];
+    const previous = this.#file;
+    const { path, warn } = this.#options;
     await this.#flush();
     try {
       this.#file = await openForAppend(path);

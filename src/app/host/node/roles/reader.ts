@@ -353,7 +353,9 @@ export class Reader implements ReaderRole, Service {
    */
   async #fetchSplits(source: string): Promise<void> {
     const { network } = this.#storage;
-    const [verifier, ssrfGuard, { signal }] = [this.#verifier, this.#ssrfGuard, this.#poller];
+    const verifier = this.#verifier;
+    const ssrfGuard = this.#ssrfGuard;
+    const { signal } = this.#poller;
     for (const split of await fetchSplitGroups(source, { network, verifier, ssrfGuard, signal })) {
       const { group, members, wire } = split;
       rememberSplit(this.#storage, wire);

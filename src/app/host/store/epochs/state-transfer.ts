@@ -83,7 +83,8 @@ export async function restoreSnapshot(
   readonly encoded: Uint8Array;
   readonly next: NetworkParent;
 }> {
-  const [list, next] = [await readPieceList(files, snapshot), epochOf(newest, snapshot.epoch)];
+  const list = await readPieceList(files, snapshot);
+  const next = epochOf(newest, snapshot.epoch);
   if (!list.ok || next?.parent === undefined)
     throw brokenSnapshotError("its list of pieces is missing");
   const isPartial = omitsHistory(list.value);

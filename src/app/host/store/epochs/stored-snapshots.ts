@@ -118,7 +118,8 @@ export async function createSnapshot(
 ): Promise<EpochSnapshot | undefined> {
   const written = await writePieces(ended, files, control);
   if (written === undefined) return undefined;
-  const [{ epoch, protocol }, { pieces, history }] = [ended, written];
+  const { epoch, protocol } = ended;
+  const { pieces, history } = written;
   const list = encodeSnapshotList({ epoch, protocol, pieces });
   const snapshot = { epoch, ...snapshotRef(list) };
   const hasHistoryList = hasRule("snapshotsWithoutHistory", { protocol });

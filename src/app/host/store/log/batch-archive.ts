@@ -158,7 +158,8 @@ export class BatchArchive {
   async #readChain(after: number, last: number): Promise<LoggedBatch[] | undefined> {
     const reader = this.#reader();
     const batches: LoggedBatch[] = [];
-    let [bytes, chainBytes] = [0, 0];
+    let bytes = 0;
+    let chainBytes = 0;
     if (last - after > limits.syncCommitsMax) return undefined;
     for (let index = after + 1; index <= last; index++) {
       const entry = this.#entry(index);

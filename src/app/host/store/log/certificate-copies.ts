@@ -82,7 +82,8 @@ export class CertificateCopies {
   }
 
   #storedCertificates(from: number): Iterable<readonly [string, Uint8Array]> {
-    const [start, end] = [logKeys.certificate(from), logKeys.certificate(2 ** 47)];
+    const start = logKeys.certificate(from);
+    const end = logKeys.certificate(2 ** 47);
     return this.#state.range({ start, end, limit: copiesPerSync });
   }
 
@@ -108,7 +109,8 @@ export class CertificateCopies {
   ): Promise<{ log: RecordLog; newest: number }> {
     const log = await this.#openLog();
     try {
-      let [newest, needed] = [0, decodeLogPosition(undefined)];
+      let newest = 0;
+      let needed = decodeLogPosition(undefined);
       const lastTwo = { segment: Math.max(0, log.end.segment - 1), offset: 0 };
       for await (const { index, last } of readCopies(log, network, lastTwo))
         newest = Math.min(index, last);

@@ -35,7 +35,8 @@ export async function indexHistory(
       previous === undefined
         ? 0
         : lineage.findIndex((candidate) => isSameGroupEpoch(previous, candidate));
-    const [epoch, next] = [lineage[index], lineage[index + 1]];
+    const epoch = lineage[index];
+    const next = lineage[index + 1];
     if (epoch === undefined || next === undefined) continue;
     const from = previous?.from ?? decodeLogPosition(undefined);
     await ignoreLogCorruption(
@@ -107,7 +108,9 @@ async function indexEpoch(
  * follows its parts.
  */
 async function indexPast({ state, past }: Logs, network: Network): Promise<void> {
-  const [spans, last, log] = [epochSpans(network), lastBatchBefore(network), await past.log];
+  const spans = epochSpans(network);
+  const last = lastBatchBefore(network);
+  const log = await past.log;
   const parts = new Map<string, Position>();
   const missingAfter = (index: number): number => (firstGap(state, index, last) ?? last) + 1;
   let next = missingAfter(0);

@@ -26,7 +26,8 @@ export async function rewind(
     stored === undefined
       ? -1
       : lineage.findIndex((candidate) => isSameGroupEpoch(stored, candidate));
-  const [network, next] = [lineage[index], lineage[index + 1]];
+  const network = lineage[index];
+  const next = lineage[index + 1];
   const checkpoint = next?.parent?.at;
   if (network === undefined || next === undefined || checkpoint?.refounded === undefined)
     return false;

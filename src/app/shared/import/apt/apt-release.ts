@@ -121,7 +121,8 @@ export function normalisePath(path: string): string {
 
 /** Warns of reasons why apt will reject the imported suite. The importing user cannot fix them. */
 function warnIfAptRejects(release: Stanza, location: string, { onNote }: ImportProgress): void {
-  const [date, until] = [fieldOf(release, "Date"), fieldOf(release, "Valid-Until")];
+  const date = fieldOf(release, "Date");
+  const until = fieldOf(release, "Valid-Until");
   if (until !== undefined && !(Date.parse(until) > Date.now()))
     onNote?.(
       `${location} has expired (Valid-Until: ${JSON.stringify(until)}). apt refuses it, unless its users set Check-Valid-Until=no`,

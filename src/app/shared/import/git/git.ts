@@ -98,7 +98,8 @@ const isPackFile = (path: string): boolean => /\.(pack|idx)$/.test(path);
 
 /** Packs never change, but an interrupted import may have copied a part of one. */
 async function isCopied(from: string, to: string): Promise<boolean> {
-  const [source, copy] = [await stat(from), await stat(to).catch(() => undefined)];
+  const source = await stat(from);
+  const copy = await stat(to).catch(() => undefined);
   if (copy?.size !== source.size) return false;
   return isPackFile(from) || (await readFile(from)).equals(await readFile(to));
 }

@@ -84,7 +84,8 @@ function childLink(page: string, link: string): ChildLink | undefined {
 }
 
 function isSamePath(first: string, second: string): boolean {
-  const [a, b] = [new URL(first), new URL(second)];
+  const a = new URL(first);
+  const b = new URL(second);
   return a.origin === b.origin && a.pathname === b.pathname;
 }
 

@@ -54,7 +54,8 @@ const normaliseLabel = (part: string): string =>
 
 /** Whether `NAME==requested` installs the version `found` (PEP 440, "Version matching"). */
 export function matches(found: string, requested: string): boolean {
-  const [actual, expected] = [normalise(found), normalise(requested)];
+  const actual = normalise(found);
+  const expected = normalise(requested);
   return (
     actual.version === expected.version &&
     (expected.local === undefined || actual.local === expected.local)
