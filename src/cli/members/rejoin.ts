@@ -9,7 +9,8 @@ import {
   requestStatus,
   resubmit,
 } from "../../app/client/publish/index.ts";
-import { EpochTrust, MirrorClient, NoticeBoard } from "../../app/client/verify/index.ts";
+import { EpochTrust, MirrorClient, type NoticeBoard } from "../../app/client/verify/index.ts";
+import { viewOfState } from "../../app/client/view/index.ts";
 import {
   admitGroupEndpoint,
   call,
@@ -156,7 +157,7 @@ async function resubmitAll(context: RejoinContext, since: number): Promise<reado
   const maxAgeS = Number.POSITIVE_INFINITY;
   const client = new MirrorClient({ trust, servers: [other], maxAgeS });
   const head = await client.newestHead();
-  const source = { client, notices: await NoticeBoard.open(client, head) };
+  const source = { client, notices: await viewOfState(client, head).notices() };
   const rows: Resubmitted[] = [];
   for await (const listed of heightsAfter(other, { since, newest: head.height })) {
     const row = await resubmitOne(listed, source, context);

@@ -10,7 +10,7 @@ import { buffer } from "node:stream/consumers";
 import { after, before, beforeEach, describe, test } from "node:test";
 import {
   ClockFile,
-  type MirrorClient,
+  MirrorClient,
   readClocks,
   WritersClock,
 } from "../../../src/app/client/verify/index.ts";
@@ -187,8 +187,14 @@ describe("the clocks of four writers", () => {
     const real = Date.now.bind(Date);
     t.mock.method(Date, "now", () => real() - yearMs);
     ahead = [yearMs, yearMs, yearMs, yearMs];
-    const head = { height: 1, logSize: 5, leaseS: Math.floor(real() / 1000) - 100 };
-    const client = { newestHead: async () => head } as unknown as MirrorClient;
+    const head = {
+      height: 1,
+      logSize: 5,
+      logRoot: new Uint8Array(32),
+      leaseS: Math.floor(real() / 1000) - 100,
+    };
+    const client = new MirrorClient({ trust, servers: [], marks: "none" });
+    t.mock.method(client, "newestHead", async () => head);
     const keeper = (maxAgeS: number) =>
       new HeadCache(client, {
         maxAgeS: maxAgeS,

@@ -2,7 +2,8 @@ import type { Digest } from "../../../core/base/index.ts";
 import { encodePath, messageOf } from "../../../core/base/index.ts";
 import { isTreeName, type Leaf } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
-import { AbsentError, checkReceipt, MirrorClient, NoticeBoard, poolOf } from "../verify/index.ts";
+import { AbsentError, checkReceipt, MirrorClient, poolOf } from "../verify/index.ts";
+import { viewOfState } from "../view/index.ts";
 import { sampleFiles } from "./sample-files.ts";
 import { requestSigned } from "./served-receipt.ts";
 import { auditStaticFile } from "./static-sample.ts";
@@ -79,7 +80,7 @@ export async function auditMirror(options: {
     };
   };
   const samples: SampleResult[] = [];
-  const notices = await NoticeBoard.open(client, head.height > newest.height ? head : newest);
+  const notices = await viewOfState(client, head, newest).notices();
   for (const [i, { path, file }] of drawn.files.entries()) {
     // A file that is or was taken down may have been erased everywhere.
     if ((await notices.covering(path, file.digest)).length === 0)

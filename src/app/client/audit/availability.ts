@@ -2,7 +2,8 @@ import { randomInt } from "node:crypto";
 import { encodePath } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { getBytes, ServerError } from "../../shared/http/index.ts";
-import { type MirrorClient, NoticeBoard } from "../verify/index.ts";
+import type { MirrorClient } from "../verify/index.ts";
+import { viewOfState } from "../view/index.ts";
 import { sampleFiles } from "./sample-files.ts";
 
 /** A file of a certified state, and which servers have it. */
@@ -32,7 +33,7 @@ export async function sampleAvailability(
   { servers, sample }: { readonly servers: readonly string[]; readonly sample: number },
 ): Promise<readonly FileAvailability[]> {
   const files = new Map<string, number>();
-  const notices = await NoticeBoard.open(client, head);
+  const notices = await viewOfState(client, head).notices();
   const drawn = await sampleFiles(client, head.trees, { count: sample, width: sampleWidth });
   for (const { path, file } of drawn.files)
     if ((await notices.covering(path, file.digest)).length === 0) files.set(path, file.size);

@@ -47,14 +47,19 @@ function hasAlias(directory: string, path: string): boolean {
     path.normalize("NFC"),
     path.normalize("NFD"),
   ];
-  return spellings.some((other) => other !== path && exists(join(directory, other)));
+  const twins = spellings.flatMap((other) =>
+    other === path ? [] : (statusOf(join(directory, other)) ?? []),
+  );
+  return twins.some((twin) => twin === statusOf(join(directory, path)));
 }
 
-function exists(path: string): boolean {
+/** Some file systems give each spelling of a name its own inode number. */
+function statusOf(path: string): string | undefined {
   try {
-    return lstatIfPresent(path) !== undefined;
+    const stat = lstatIfPresent(path);
+    return stat && `${stat.size} ${stat.mtimeMs}`;
   } catch {
     // The other spelling may be too long, or lead through a file.
-    return false;
+    return undefined;
   }
 }

@@ -49,6 +49,7 @@ export function fetchOutcome(id: string, network: Network): Promise<string | und
   }).catch(() => undefined);
 }
 
+/** Whether the writers confirm that an update has an outcome. */
 export async function isDone(id: string, network: Network): Promise<boolean> {
   return (await fetchOutcome(id, network)) !== undefined;
 }

@@ -232,6 +232,7 @@ export async function clashingKeys(
 export const isStillEncrypted = ({ phase }: Pick<EmbargoHealth, "phase">): boolean =>
   phase === "sealed" || phase === "due";
 
+/** Names an embargo in a message. */
 export const embargoText = ({ id, tree }: Pick<EmbargoHealth, "id" | "tree">): string =>
   `embargo ${id.slice(0, 16)} of ${releasedTreeName(tree)}`;
 

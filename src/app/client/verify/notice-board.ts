@@ -3,6 +3,7 @@ import {
   type ChangeList,
   type Entry,
   isInForce,
+  lookup,
   type Notice,
   noticeCovers,
   noticesTree,
@@ -117,6 +118,13 @@ export class NoticeBoard {
     const found = this.root && (await fetchDescents(this.#client, this.root, [content]));
     const entry = found?.get(content)?.entry;
     return entry?.kind === "directory" ? readNotices(await this.#client.list(entry.root)) : [];
+  }
+
+  /** As {@link about}, from the nodes that the client has fetched. Throws `MissingNodeError`. */
+  aboutFetched(content: Digest): readonly Notice[] {
+    const { directories } = this.#client;
+    const entry = lookup(directories, this.root, [content]);
+    return entry?.kind === "directory" ? readNotices(directories.list(entry.root)) : [];
   }
 
   /** Returns the takedowns, lifted or not, of the file with this content at `TREE/path`. */

@@ -4,4 +4,4 @@
  */
 
 export { checkTree, parseDelayedTarget, splitTarget } from "./parse-target.ts";
-export { openView, selectState, VerifiedView, type ViewOptions } from "./view.ts";
+export { openView, selectState, VerifiedView, type ViewOptions, viewOfState } from "./view.ts";

@@ -91,6 +91,15 @@ export class VerifiedView {
   }
 }
 
+/** Returns the view of all trees at a state. `newest` is the state whose notices apply. */
+export function viewOfState(
+  client: MirrorClient,
+  head: VerifiedHead,
+  newest: VerifiedHead = head,
+): VerifiedView {
+  return new VerifiedView(client, { head, newest, target: "" });
+}
+
 /** Opens `TREE/PATH`, or `@-7d/TREE/PATH` with a waiting period. */
 export async function openView(
   client: MirrorClient,

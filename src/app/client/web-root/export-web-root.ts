@@ -2,9 +2,10 @@ import { existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
-import { type Lock, tryLock } from "../../../io/files/index.ts";
+import { tryLock } from "../../../io/files/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import { metadataNames } from "../../shared/static-layout/index.ts";
+import type { FileLock } from "../directory/index.ts";
 import { LocalDirectory, tryLockFile } from "../directory/index.ts";
 import { type LinkedMirror, openLinkView } from "../links/index.ts";
 import { isWithin, realPath } from "../local/index.ts";
@@ -38,7 +39,7 @@ export async function exportWebRoot(
   try {
     const ownership = new Ownership(directory, metadataName);
     const stateDirectory = resolve(options.stateDirectory, "exports", id);
-    const locked = { ...options, directory, metadataName, ownership, stateDirectory };
+    const locked = { ...options, directory, metadataName, ownership, lock, stateDirectory };
     warnOfDroppedTrees(locked);
     return await exportWhereSpaceIs(locked);
   } finally {
@@ -113,14 +114,14 @@ function refuseProofs(metadata: string, { tracer, metadataName }: WebRootExportO
     );
 }
 
-async function lockWebRoot(directory: string, id: string): Promise<Lock> {
+async function lockWebRoot(directory: string, id: string): Promise<FileLock> {
   const path = `${ownDirectoryName}/lock`;
   mkdirSync(directory, { recursive: true });
   new LocalDirectory(directory, { clears: "nothing" }).makeParents(path);
   const file = await tryLockFile(join(directory, path));
   // Release 0.3.0 takes only this lock.
   const socket = file && (await tryLock(`export-${id}`));
-  if (file && socket) return { release: () => socket.release().finally(file.release) };
+  if (file && socket) return { ...file, release: () => socket.release().finally(file.release) };
   await file?.release();
   throw new CodedError(
     "EXPORT_RUNNING",

@@ -1,6 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, defined, messageOf } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
+import type { FileLock } from "../directory/index.ts";
+import { ExportError } from "../directory/index.ts";
 import { defaultMaxDelete } from "../local/index.ts";
 import { internalsOf, NoHonestServerError } from "../verify/index.ts";
 import { DelayedExport } from "./delayed-export.ts";
@@ -25,6 +27,7 @@ const defaultKeepDeletedMs = 3 * 86_400_000;
 /** A web root that this run has locked, and its records. */
 export interface OpenedExport extends WebRootExportOptions {
   readonly metadataName: NonNullable<WebRootExportOptions["metadataName"]>;
+  readonly lock: FileLock;
   readonly ownership: Ownership;
   readonly records: Records;
 }
@@ -95,9 +98,14 @@ export class Exporter {
   }
 
   async #update(): Promise<WebRootUpdate> {
-    const { client } = this.#options;
+    const { client, lock, directory } = this.#options;
     client.trim(cachedNodesMax);
     const newest = await client.newestHead();
+    if (!lock.isHeld())
+      throw new ExportError(
+        "DESTINATION_BUSY",
+        `another program has removed the lock in ${directory}; stop it, and start the export again`,
+      );
     this.#root.admit(newest);
     const update = await (this.#delayed
       ? this.#updateDelayed(newest, this.#delayed)

@@ -58,7 +58,8 @@ async function placeContent(
 
 /** Brings the content of the paths into the staging area, or marks them as omitted. */
 async function stage(placement: Placement, batch: readonly PathRecord[]): Promise<void> {
-  const { tree, staging, notices } = placement;
+  const { tree, staging, notices, signal } = placement;
+  signal?.throwIfAborted();
   staging.open();
   locateAll(placement, batch);
   const omissions: Omission[] = [];

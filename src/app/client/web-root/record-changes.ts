@@ -28,6 +28,8 @@ interface Goal extends TreeSource {
 export async function recordChanges(tree: ExportedTree, goal: Goal): Promise<void> {
   const { ledger } = tree;
   const generation = ledger.state.generation + 1;
+  const isRecheck = [goal.root, ...goal.skipped].every((root) => root === ledger.state.root);
+  const changedMs = isRecheck ? ledger.state.changedMs : goal.head.tsMs;
   const { changes, isWhole } = await listChanges(tree, goal);
   try {
     ledger.update({ root: undefined, generation, isComplete: false });
@@ -47,7 +49,7 @@ export async function recordChanges(tree: ExportedTree, goal: Goal): Promise<voi
       const unlisted = batch.filter((record) => record.wanted && record.generation !== generation);
       ledger.transact(unlisted, (record) => schedule(tree, { ...record, wanted: undefined }));
     }
-    ledger.update({ root: goal.root, height: goal.head.height, changedMs: goal.head.tsMs });
+    ledger.update({ root: goal.root, height: goal.head.height, changedMs });
   } finally {
     changes.close();
   }

@@ -9,9 +9,9 @@ import {
   AbsentError,
   type MirrorClient,
   NoHonestServerError,
-  NoticeBoard,
   trustOfHead,
 } from "../verify/index.ts";
+import { viewOfState } from "../view/index.ts";
 import type { Ledger } from "./ledger.ts";
 import { type Ownership, ownDirectoryName, positionOf } from "./ownership.ts";
 import { addFiles, type Omission, type Placement, replaceFiles } from "./place-files.ts";
@@ -240,7 +240,7 @@ export class WebRoot {
   }
 
   async #loadNotices(head: VerifiedHead): Promise<void> {
-    const board = await NoticeBoard.open(this.#options.client, head);
+    const board = await viewOfState(this.#options.client, head).notices();
     if (board.root === this.#noticesRoot) return;
     const all = await board.all();
     this.#notices.clear();

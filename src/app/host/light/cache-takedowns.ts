@@ -1,6 +1,6 @@
 import { type Digest, isDigest } from "../../../core/base/index.ts";
 import { isInForce } from "../../../core/mirror/index.ts";
-import { type MirrorClient, NoticeBoard } from "../../client/verify/index.ts";
+import type { MirrorClient } from "../../client/verify/index.ts";
 import { every } from "../../shared/async/index.ts";
 import type { ContentCache } from "./content-cache.ts";
 import type { HeadCache } from "./head-cache.ts";
@@ -24,8 +24,8 @@ export function removeTakenDown(
   let checks = 0;
   const check = async (): Promise<void> => {
     if (++checks % checksPerRefresh === 0) await heads.newest();
-    const board = await NoticeBoard.open(client, heads.last);
-    if (board.root === applied) return;
+    const board = heads.notices;
+    if (board === undefined || board.root === applied) return;
     for (const { name } of await client.list(board.root))
       if (isDigest(name) && cache.has(name) && (await board.about(name)).some(isInForce))
         await cache.remove(name);

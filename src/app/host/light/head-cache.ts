@@ -4,8 +4,10 @@ import {
   checkAge,
   type MirrorClient,
   NoHonestServerError,
+  type NoticeBoard,
   type WritersClock,
 } from "../../client/verify/index.ts";
+import { viewOfState } from "../../client/view/index.ts";
 import type { SavedHead } from "./saved-head.ts";
 
 /** Age at which a head is refreshed in the background, and age at which requests wait for the refresh, milliseconds. */
@@ -29,6 +31,7 @@ export class HeadCache {
   /** Bound: `pinnedMax` (256) heights, cleared when full, besides heights that are being fetched. */
   readonly #pinned = new Map<number, VerifiedHead>();
   #head: VerifiedHead | undefined;
+  #notices: NoticeBoard | undefined;
   #refreshedAtMs = Number.NEGATIVE_INFINITY;
   #refreshing: Promise<void> | undefined;
   #lastError: Error | undefined;
@@ -43,6 +46,11 @@ export class HeadCache {
   /** The last verified state, whatever its age. */
   get last(): VerifiedHead | undefined {
     return this.#head;
+  }
+
+  /** The takedown notices that apply to that state, and to all earlier ones. */
+  get notices(): NoticeBoard | undefined {
+    return this.#notices;
   }
 
   /** The date of what changed in that state, POSIX milliseconds. */
@@ -79,17 +87,23 @@ export class HeadCache {
       const head = await this.#client.newestHead();
       const isLater = this.#head === undefined || head.logSize >= this.#head.logSize;
       if (isLater) {
-        this.#head = head;
+        await this.#adopt(head);
         await this.#saved.advance(head);
       }
       this.#lastError = undefined;
     } catch (error) {
       this.#lastError = error as Error;
-      if (error instanceof NoHonestServerError || hasCode(error, "ROLLED_BACK"))
-        this.#head ??= this.#saved.fallback;
+      const fallback = this.#head === undefined ? this.#saved.fallback : undefined;
+      if (fallback && (error instanceof NoHonestServerError || hasCode(error, "ROLLED_BACK")))
+        await this.#adopt(fallback).catch(() => undefined);
     }
     this.#refreshedAtMs = performance.now();
     this.#refreshing = undefined;
+  }
+
+  async #adopt(head: VerifiedHead): Promise<void> {
+    this.#notices = await viewOfState(this.#client, head).notices();
+    this.#head = head;
   }
 
   pinned(height: number): VerifiedHead | undefined {

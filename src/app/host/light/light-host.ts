@@ -16,7 +16,6 @@ import {
   lookup,
   type MissingNodeError,
   type Notice,
-  noticesAbout,
 } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
@@ -108,7 +107,7 @@ export class LightHost implements TreeHost {
     this.#read = options.read;
     this.archive = this.#archive();
     const notices = (content: Digest): readonly Notice[] =>
-      noticesAbout(this.#client.directories, this.#heads.last?.trees, content);
+      this.#heads.notices?.aboutFetched(content) ?? [];
     this.takedowns = {
       notices,
       followed: (content) => notices(content).filter(isInForce),
@@ -234,10 +233,10 @@ export class LightHost implements TreeHost {
     const isFirst = !this.#pathFetched.has(request);
     this.#pathFetched.add(request);
     const location = isFirst ? parseLocation(request.raw.url ?? "/", this.servedHeight) : undefined;
-    if (location === undefined) return this.#client.bringDirectory(root);
+    if (location === undefined) return this.#client.fetchDirectory(root);
     const { last } = this.#heads;
     const head = last?.height === location.height ? last : this.#heads.pinned(location.height);
-    if (head === undefined) return this.#client.bringDirectory(root);
+    if (head === undefined) return this.#client.fetchDirectory(root);
     await this.#client.fetchPathNodes(location.path, head);
     this.#prefetchIfPopular(location.path, head);
   }
