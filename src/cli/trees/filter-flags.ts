@@ -33,6 +33,16 @@ export function withFilter(command: Command): Command {
       else if (line !== "") rules.push(parseRule(line, action));
     command.setOptionValue("filter", rules);
   };
+  const addFlag = (pattern: string, action: FilterRule["action"]): void => {
+    if (command.options.some(({ long }) => long === pattern.split("=")[0]))
+      throw new ConfigError(
+        "USAGE",
+        `--${action} needs a pattern, not the option ${pattern}; is a variable empty?`,
+      );
+    if (pattern === "")
+      warnOfSlip(`--${action} has an empty pattern, which cannot match; is a variable empty?`);
+    add([pattern], action);
+  };
   return command
     .option("--exclude <pattern>", "leave out the paths that match this rsync pattern; repeatable")
     .option("--include <pattern>", "exempt matching paths from later --exclude options; repeatable")
@@ -40,8 +50,8 @@ export function withFilter(command: Command): Command {
       "--exclude-from <file>",
       "read patterns from this file, one per line; - for standard input",
     )
-    .on("option:exclude", (pattern: string) => add([pattern], "exclude"))
-    .on("option:include", (pattern: string) => add([pattern], "include"))
+    .on("option:exclude", (pattern: string) => addFlag(pattern, "exclude"))
+    .on("option:include", (pattern: string) => addFlag(pattern, "include"))
     .on("option:exclude-from", (file: string) => {
       if (file === "-") command.setOptionValue("isFilterFromStdin", true);
       add(

@@ -32,6 +32,10 @@ export function publishCommand(program: Command): void {
     .option(
       "--files-from <file>",
       "look only at the paths that this file lists, one per line; - for standard input",
+      (file: string, earlier: string | undefined) => {
+        if (earlier === undefined) return file;
+        throw new ConfigError("USAGE", "--files-from takes one list; join the lists with cat");
+      },
     )
     .option("--from0", "the paths of --files-from are separated by NUL bytes")
     .option(

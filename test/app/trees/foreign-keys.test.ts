@@ -51,6 +51,12 @@ test("a key is found inside other text, and a header alone is no key", () => {
   const others = [`AGE-SECRET-KEY-1${"Q".repeat(58)}`, `Private-Lines: 1\r\n${"A".repeat(48)}`];
   for (const text of [JSON.stringify({ key }), key.replaceAll("\n", "\r\n    "), ...others])
     assert.ok(foreignKeyIn(Buffer.from(text)), text);
+  const pem = `-----BEGIN EC PRIVATE KEY-----\n${"M/+A".repeat(16)}\n`;
+  for (const text of [
+    JSON.stringify(JSON.stringify(pem).replaceAll("/", "\\/")),
+    pem.replace(/^/gm, "// "),
+  ])
+    assert.ok(foreignKeyIn(Buffer.from(`\uFEFF${text}`, "utf16le").swap16()), text);
   assert.ok(foreignKeyIn(Buffer.from(`\uFEFF${key}`, "utf16le")));
   for (const text of ["", `startsWith("${header}")`, `${header}\nMIIE...\n`])
     assert.equal(foreignKeyIn(Buffer.from(text)), undefined);

@@ -63,6 +63,9 @@ test("a file that a pattern misses by a slip is refused, and a pattern that cann
       " *",
       "private\\key",
       ".\\private\\*",
+      "priv*\\*ey",
+      "private\\\\key",
+      "key # see [1]",
       "private//key",
       "{a, private}/{b,key}",
       "key,*.pem",
@@ -99,6 +102,27 @@ test("a file that a pattern misses by a slip is refused, and a pattern that cann
     ["sent", "sent"],
     "the cure in the error",
   );
+});
+
+test("after a scan, every pattern without effect is named, except a plain name", (t) => {
+  const directory = sourceOf(t);
+  const named = ["key ; c", "k{1..3}", "other/key", "key[1]", "鍵"];
+  const patterns = [...named, "private/key", "*.tmp", "/build/", "*.py[cod]", "[o]ther/key"];
+  writeFileSync(join(directory, ".smaltiignore"), patterns.join("\n"));
+  for (const usesIgnores of [false, true]) {
+    const warnings: string[] = [];
+    const selection = new Selection(directory, {
+      usesIgnores,
+      rules: usesIgnores ? [] : patterns.map((pattern) => ({ action: "exclude", pattern })),
+      onWarning: (message) => warnings.push(message),
+    });
+    selection.stat("private/key");
+    selection.warnOfUnmatched();
+    assert.deepEqual(
+      patterns.filter((one) => warnings.join().includes(`"${one}"`)),
+      named,
+    );
+  }
 });
 
 test("a slip in an include rule deletes nothing", (t) => {
@@ -145,5 +169,7 @@ test("a list has the same lines in every encoding, with any line end, however it
       assert.deepEqual(lines.map(String).filter(Boolean), ["café", "😀"]);
     }
   }
+  const mixed = Buffer.concat([Buffer.from("\ufeffa\n", "utf16le"), Buffer.from("private\n")]);
+  assert.throws(() => textLines(mixed, "list"), { code: "BAD_ENCODING" });
   assert.throws(() => textLines(Buffer.from("café", "latin1"), "list"), { code: "BAD_ENCODING" });
 });

@@ -118,7 +118,7 @@ describe("an export after accidents", () => {
     writeTexts(at("www-clock/clock"), { mine: "mine" });
     await run("clock");
     const { client } = open();
-    Object.assign(internalsOf(client), { nowMs: async () => Date.now() + 4 * 86_400_000 });
+    internalsOf(client).heads.nowMs = async () => Date.now() + 4 * 86_400_000;
     assert.equal((await run("clock", { client })).deleted, 0);
     assert.equal((await run("clock", { keepDeletedMs: 1 })).deleted, 1);
   });
@@ -132,6 +132,13 @@ describe("an export after accidents", () => {
     assert.deepEqual(filesOf("hooked"), { good: "fine" });
     await run("hooked", options);
     assert.equal(readFileSync(at("seen"), "utf8"), "good\n");
+  });
+
+  test("a follower stops once its lock is gone", async () => {
+    await publish("unlocked", { a: "1" });
+    const onUpdate = () => rmSync(at("www-unlocked/.smalti-export/lock"));
+    const options = { follow: true, onUpdate, signal: AbortSignal.timeout(60_000) };
+    await assert.rejects(run("unlocked", options), { code: "DESTINATION_BUSY" });
   });
 
   test("a hook ends with its export", async (t) => {

@@ -161,6 +161,8 @@ async function compareAll(
     omissions.report(name, isStrict);
     const treeRoot = await fetchRoot();
     await pushAll(compareIndex(treeRoot, { client, current, previous }), options.into);
+    // An import has applied the filter at its source.
+    if (options.importer === undefined) selection.warnOfUnmatched();
     const entryAt = current.finder();
     return {
       localFiles,

@@ -66,6 +66,9 @@ export class LineReader {
 export function textLines(bytes: Buffer, source: string): readonly string[] {
   // Unlike a path, a rule that is not text cannot be skipped.
   if (decodeTextFile(bytes, source).includes("\0")) throw encodingError(source);
+  // A shell has appended a line in UTF-8.
+  if (bytes.toString("hex", 0, 2) in utf16 && bytes.at(-1) === 0x0a && bytes.at(-2) !== 0)
+    throw encodingError(source);
   const reader = new LineReader(source);
   return [...reader.read(bytes), ...reader.read()].map(String);
 }

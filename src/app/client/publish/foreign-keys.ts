@@ -1,13 +1,13 @@
 // Recognises the private keys of other programs. A header alone does not count, so source code and manuals pass.
 
 const armoured =
-  /-----BEGIN ((?:[A-Z0-9]+ ){0,2}PRIVATE KEY(?: BLOCK)?)-----\s*(?:[\w-]+: [^\n]*\n\s*){0,8}[A-Za-z0-9+/]{60}/;
+  /-----BEGIN ((?:[A-Z0-9]+ ){0,2}PRIVATE KEY(?: BLOCK)?)-----\W{0,256}(?:\w[\w-]*: [^\n]*\n\W{0,256}){0,8}[A-Za-z0-9][A-Za-z0-9+/]{59}/;
 
 const textFormats: readonly { readonly kind: string; readonly pattern: RegExp }[] = [
   // The base64 of "Ed" and the name of the key derivation. Public keys and signatures are shorter.
   { kind: "a minisign private key", pattern: /^RW(?:RTY0|QAAE)Iy[A-Za-z0-9+/]{203}=/m },
   { kind: "a signify private key", pattern: /^RWRCS[A-Za-z0-9+/]{134}=/m },
-  { kind: "an age private key", pattern: /AGE-SECRET-KEY-1[0-9A-Z]{58}/ },
+  { kind: "an age private key", pattern: /AGE-SECRET-KEY-(?:PQ-)?1[0-9A-Z]{58}/ },
   { kind: "a PuTTY private key", pattern: /^Private-Lines: \d+\s+[A-Za-z0-9+/]{40}/m },
   { kind: "a GnuPG private key", pattern: /^(?:Key: \(|\(\d\d:)(?:protected-)?private-key\s*\(/m },
 ];
@@ -19,10 +19,11 @@ const markers = /PRIVATE KEY|untrusted comment:|AGE-SECRET|Private-Lines|private
 export function foreignKeyIn(bytes: Uint8Array): string | undefined {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   if (isSecretKeyPacket(buffer)) return "an OpenPGP private key";
-  const raw = buffer.toString(buffer[0] === 0xff && buffer[1] === 0xfe ? "utf16le" : "latin1");
+  const latin1 = buffer.toString("latin1");
+  const raw = /^(\xff\xfe|\xfe\xff)/.test(latin1) ? latin1.slice(2).replaceAll("\0", "") : latin1;
   if (!markers.test(raw)) return undefined;
-  // JSON and environment files escape their line ends.
-  const text = raw.replace(/\\[rn]/g, "\n");
+  // JSON and environment files escape their line ends, and some encoders / and +.
+  const text = raw.replace(/\\{1,4}[rn]/g, "\n").replace(/\\{1,4}(\/|u002[bf])/gi, "/");
   const [, label] = armoured.exec(text) ?? [];
   if (label === undefined) return textFormats.find(({ pattern }) => pattern.test(text))?.kind;
   if (label.startsWith("PGP")) return "an OpenPGP private key";

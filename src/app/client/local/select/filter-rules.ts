@@ -11,7 +11,10 @@ export interface FilterRule {
  * Returns whether the rules exclude a path or a directory above it. For each of those, the first rule that matches
  * decides. Throws USAGE for a malformed pattern.
  */
-export function excludedBy(rules: readonly FilterRule[] = []): PathTest {
+export function excludedBy(
+  rules: readonly FilterRule[] = [],
+  onMatch?: (pattern: string) => void,
+): PathTest {
   const isValid = (rule: FilterRule): boolean =>
     /^(include|exclude)$/.test(rule?.action) && typeof rule.pattern === "string";
   if (!Array.isArray(rules) || !rules.every(isValid))
@@ -22,12 +25,14 @@ export function excludedBy(rules: readonly FilterRule[] = []): PathTest {
   if (rules.length === 0) return () => false;
   const compiled = rules.map(({ action, pattern }) => ({
     action,
+    pattern,
     matches: compileRsyncPattern(pattern),
   }));
-  return inherited(
-    (path, isDirectory) =>
-      compiled.find(({ matches }) => matches(path, isDirectory))?.action === "exclude",
-  );
+  return inherited((path, isDirectory) => {
+    const rule = compiled.find(({ matches }) => matches(path, isDirectory));
+    if (rule !== undefined) onMatch?.(rule.pattern);
+    return rule?.action === "exclude";
+  });
 }
 
 /** Extends a test to everything below a matching directory. A depth-first walk tests each directory once on entry. */

@@ -1,11 +1,17 @@
 import { lstatSync, readFileSync, statSync } from "node:fs";
-import { dirname } from "node:path";
+import { join } from "node:path";
 import ignore, { type Ignore } from "ignore";
 import { BoundedMap, codeOf, type Digest } from "../../../../core/base/index.ts";
 import { sha256 } from "../../../../core/crypto/index.ts";
 import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
 import { textLines } from "../text-lines.ts";
-import { otherReadings, type SlipOptions, slipError, warnIfFutile } from "./pattern-slips.ts";
+import {
+  mustMatch,
+  otherReadings,
+  type SlipOptions,
+  slipError,
+  warnIfFutile,
+} from "./pattern-slips.ts";
 
 /** The file that lists what `publish` leaves out. */
 export const ignoreFileName = ".smaltiignore";
@@ -23,12 +29,17 @@ interface IgnoreFile {
 }
 
 const noRules = (): Ignore => ignore({ ignoreCase: false, allowRelativePaths: true });
+const ruleName = (line: string, prefix: string): string =>
+  `"${line}" in ${prefix}${ignoreFileName}`;
 const prefixOf = (path: string): string => path.slice(0, path.lastIndexOf("/") + 1);
 
 /** The `.smaltiignore` files of a directory and its subdirectories, which follow gitignore(5). */
 export class IgnoreFiles {
   /** With `onWarning`: whether any rule so far may be a slip. */
   hasOtherReadings = false;
+  /** With `onWarning`: the rules that must match, by their names in a message, and whether they have. Bound: 4096. */
+  readonly matched: Map<string, boolean> = new Map();
+  readonly #name: string;
   readonly #isLenient: boolean;
   readonly #root: string;
   readonly #onWarning: SlipOptions["onWarning"];
@@ -43,10 +54,13 @@ export class IgnoreFiles {
     root: string,
     {
       trusted,
+      name = root,
       onWarning,
       isLenient = false,
     }: {
       readonly trusted?: ReadonlyMap<string, Digest>;
+      /** The directory as the user wrote it. */
+      readonly name?: string;
       readonly onWarning?: SlipOptions["onWarning"];
       /** Whether to apply the other readings of the rules instead, and throw for what they match. */
       readonly isLenient?: boolean;
@@ -56,6 +70,7 @@ export class IgnoreFiles {
     this.#onWarning = onWarning;
     this.#trusted = trusted;
     this.#root = root;
+    this.#name = name;
   }
 
   /** Whether a path is ignored, given that no directory above it is. Throws LocalTreeError. */
@@ -65,6 +80,8 @@ export class IgnoreFiles {
         path.slice(prefix.length) + (isDirectory ? "/" : ""),
       );
       if (ignored && rule?.mark !== undefined) throw slipError(path, rule.mark, rule.pattern);
+      if (rule !== undefined && this.matched.has(ruleName(rule.pattern, prefix)))
+        this.matched.set(ruleName(rule.pattern, prefix), true);
       if (ignored || unignored) return ignored;
     }
     return false;
@@ -104,19 +121,28 @@ export class IgnoreFiles {
       return undefined;
     const lines = textLines(bytes, file);
     refuseCostly(lines, file);
-    if (this.#isLenient) return noRules().add(lines.flatMap((line) => lenientRules(line, file)));
-    for (const line of lines) this.#inspect(line, file);
+    const directory = join(this.#name, prefix);
+    if (this.#isLenient)
+      return noRules().add(lines.flatMap((line) => lenientRules(line, file, directory)));
+    for (const line of lines) this.#inspect(line, file, prefix);
     return noRules().add(lines);
   }
 
-  #inspect(line: string, file: string): void {
+  #inspect(line: string, file: string, prefix: string): void {
     const pattern = patternIn(line);
     if (this.#onWarning === undefined || pattern === undefined) return;
     const onWarning = (message: string): void => this.#onWarning?.(`${file}: ${message}`);
     warnIfFutile(pattern, { onWarning });
     if (/(?<!\\)\[[^\][]*$/.test(pattern))
       onWarning(`the pattern "${pattern}" has a [ without a ], and cannot match; write \\[`);
-    this.hasOtherReadings ||= otherReadings(pattern, dirname(file)).length > 0;
+    const [other] = otherReadings(pattern, join(this.#name, prefix));
+    this.hasOtherReadings ||= other !== undefined;
+    const name = ruleName(line, prefix);
+    if (line.startsWith("!")) {
+      if (other !== undefined)
+        onWarning(`the rule "${line}" is taken literally, not as "!${other}"`);
+    } else if (mustMatch(pattern) && this.matched.size < 4096)
+      this.matched.set(name, this.matched.get(name) ?? false);
   }
 }
 
@@ -129,10 +155,11 @@ function patternIn(line: string): string | undefined {
 function lenientRules(
   line: string,
   file: string,
+  directory: string,
 ): readonly (string | { readonly pattern: string; readonly mark: string })[] {
   const pattern = patternIn(line);
   if (pattern === undefined || line.startsWith("!")) return [line];
-  return otherReadings(pattern, dirname(file))
+  return otherReadings(pattern, directory)
     .filter((reading) => !reading.startsWith("!") && !isCostly(reading))
     .map((reading) => ({ pattern: reading, mark: `the pattern "${pattern}" in ${file}` }));
 }

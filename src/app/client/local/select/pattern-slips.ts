@@ -30,14 +30,27 @@ const slips: readonly (readonly [slip: RegExp, replacement: string])[] = [
   [/^(- |(--)?exclude[ =])/, ""],
   [/^\^(?=[\w.\\])|(?<=\w)\$$/g, ""],
   [/(?<!\\)\\(?=[\p{L}\d_])|(?<=[\p{L}\d_.]|\*\*)\\(?=[.*]|$)/gu, "/"],
+  [/(?<=[^\\])\\+/g, "/"],
   [/^\.\/|^\$\{?PWD\}?\/|\/(\.?\/)+|\/\.$/g, "/"],
 ];
 
+/** One letter in brackets marks a pattern as deliberate, and does not change what it matches. */
+const isDeliberate = (pattern: string): boolean => /^[^#]*\[\D\]/u.test(pattern);
+
+/** No list of slips is complete. So only a plain name, such as `*.tmp`, may match nothing without a warning. */
+export function mustMatch(pattern: string): boolean {
+  return !/^(\*\*)?\/?[\w.*?+@~-]+(\[[a-z]+\])?(\/\**)?$/.test(pattern) && !isDeliberate(pattern);
+}
+
 /** Returns what else a pattern may have been meant to say. It depends on no file, so it is the same in every run. */
 export function otherReadings(pattern: string, directory: string): readonly string[] {
-  // One character in brackets marks a pattern as deliberate, and does not change what it matches.
-  if (pattern.length > patternLengthMax || /\[.\]/u.test(pattern)) return [];
-  const bases = [resolve(directory), realPath(directory)];
+  if (pattern.length > patternLengthMax || isDeliberate(pattern)) return [];
+  // A shell keeps the links by which it reached its working directory.
+  const bases = [
+    resolve(process.env["PWD"] ?? "", directory),
+    resolve(directory),
+    realPath(directory),
+  ];
   const readings = new Set([pattern]);
   for (const text of readings) {
     if (readings.size > readingsMax) break;
@@ -75,7 +88,7 @@ function withoutBase(text: string, base: string): readonly string[] {
 
 /** Warns of a pattern that cannot match, or hardly. */
 export function warnIfFutile(pattern: string, { onWarning }: Pick<SlipOptions, "onWarning">): void {
-  if (/(^|\/)\.\.?(\/|$)|\/\/|^\/$|\p{Cc}/u.test(pattern))
+  if (/(^|\/)\.\.?(\/|$)|\/\/|^\/?$|\p{Cc}/u.test(pattern))
     onWarning?.(
       `the pattern "${pattern}" cannot match; write a plain path below the directory, with / for its top`,
     );
@@ -91,7 +104,7 @@ export function warnIfFutile(pattern: string, { onWarning }: Pick<SlipOptions, "
 export function slipError(path: string, rule: string, reading: string): CodedError {
   return new CodedError(
     "USAGE",
-    `${rule} does not match ${JSON.stringify(path)}, but "${reading}" would; nothing was changed. Rewrite it in that way, with a rule for each alternative if it lists several. If it is right as it is, put one of its characters in brackets, as in [a]`,
+    `${rule} does not match ${JSON.stringify(path)}, but "${reading}" would; nothing was changed. Rewrite it in that way, with a rule for each alternative if it lists several. If it is right as it is, put one of its letters in brackets, as in [a]`,
   );
 }
 

@@ -6,7 +6,7 @@ import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
 import { isScratchName } from "../scratch-name.ts";
 import { excludedBy, type FilterRule, inherited } from "./filter-rules.ts";
 import { IgnoreFiles, ignoreFileName } from "./ignore-files.ts";
-import { guardRules, type SlipGuard } from "./pattern-slips.ts";
+import { guardRules, mustMatch, type SlipGuard } from "./pattern-slips.ts";
 import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
 
 /** Names that are left out unless an `include` rule spells them out. */
@@ -33,6 +33,8 @@ export class Selection {
   readonly excludes: PathTest;
   /** Call it for each file before it is sent or deleted. */
   readonly refuseSlip: SlipGuard;
+  /** Call it after a complete scan, before anything is sent. */
+  readonly warnOfUnmatched: () => void;
   readonly #root: string;
   readonly #followsLinks: boolean;
 
@@ -40,12 +42,21 @@ export class Selection {
   constructor(root: string, options: SelectionOptions = {}) {
     this.#root = root;
     this.#followsLinks = options.followsLinks === true;
-    const byRules = excludedBy(options.rules);
-    const { onWarning } = options;
-    const files = new IgnoreFiles(root, { onWarning });
-    const lenient = new IgnoreFiles(root, { isLenient: true });
+    const { name = root, rules, onWarning } = options;
+    const byRules = excludedBy(rules, (pattern) => unmatched.delete(pattern));
+    const unmatched: Set<string> = new Set(rules?.map(({ pattern }) => pattern).filter(mustMatch));
+    const files = new IgnoreFiles(root, { name, onWarning });
+    const lenient = new IgnoreFiles(root, { name, isLenient: true });
     const guardIgnores = inherited((path, isDirectory) => lenient.ignores(path, isDirectory));
-    const guard = guardRules(options.rules, { directory: options.name ?? root, onWarning });
+    const guard = guardRules(rules, { directory: name, onWarning });
+    this.warnOfUnmatched = () => {
+      const names = [...unmatched].map((pattern) => `"${pattern}"`);
+      for (const [rule, hasMatched] of files.matched) if (!hasMatched) names.push(rule);
+      if (names.length > 0)
+        onWarning?.(
+          `these patterns have no effect in ${name}: ${names.join(", ")}; if one is right, put one of its letters in brackets, as in [a]`,
+        );
+    };
     this.refuseSlip = (path) => {
       guard(path);
       if (files.hasOtherReadings && !this.excludes(path, false)) guardIgnores(path, false);

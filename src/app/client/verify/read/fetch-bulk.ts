@@ -1,8 +1,8 @@
-import { type Digest, hasCode, limits, type Result } from "../../../../core/base/index.ts";
+import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
 import { type DirectoryNode, nodeDigest, readNode } from "../../../../core/mirror/index.ts";
 import type { NodeHint } from "../../../shared/api/index.ts";
 import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
-import { type BulkItem, ServerError } from "../../../shared/http/index.ts";
+import { type BulkItem, hasLocalCode, ServerError } from "../../../shared/http/index.ts";
 import { isBlob } from "./is-blob.ts";
 import { invalidResponse, NoHonestServerError, type ServerPool } from "./server-pool.ts";
 import type { BulkLimits } from "./source.ts";
@@ -153,7 +153,7 @@ async function fetchFromServer(
   } catch (error) {
     // The consumer has stopped, which is not the server's fault.
     if (queue.signal.aborted) return { ok: true, value: undefined };
-    if (missing.size === requested.size || hasCode(error, "WRONG_BYTES")) throw error;
+    if (missing.size === requested.size || hasLocalCode(error, "WRONG_BYTES")) throw error;
     pool.rememberFailure(server, error);
   }
   return { ok: true, value: undefined };

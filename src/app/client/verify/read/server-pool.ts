@@ -1,7 +1,8 @@
-import { CodedError, hasCode, messageOf, type Result } from "../../../../core/base/index.ts";
+import { CodedError, messageOf, type Result } from "../../../../core/base/index.ts";
 import {
   defaultTimeoutMs,
   fanOut,
+  hasLocalCode,
   isTooSlow,
   type MinimumRate,
   OrderedSelector,
@@ -168,7 +169,7 @@ export class ServerPool {
 
   /** Ranks a server that failed behind the others for a while. Returns a description of the failure. */
   rememberFailure(server: string, error: unknown): string {
-    const isMissing = hasCode(error, "MIRROR_LATE") || hasCode(error, "NOT_MIRRORED");
+    const isMissing = hasLocalCode(error, "MIRROR_LATE") || hasLocalCode(error, "NOT_MIRRORED");
     this.#ranking.record(server, isMissing ? "missing" : outcomeOf(error), {
       isRetry: this.servers.length < 2,
     });
@@ -248,7 +249,7 @@ export class ServerPool {
       onLate: (server) => this.rememberLate(server),
     });
     for (const value of responses.values()) return value;
-    const isLate = [...errors.values()].some((error) => hasCode(error, "MIRROR_LATE"));
+    const isLate = [...errors.values()].some((error) => hasLocalCode(error, "MIRROR_LATE"));
     throw new NoHonestServerError(description, lies, reasons, isLate);
   }
 

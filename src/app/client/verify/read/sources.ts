@@ -1,7 +1,8 @@
-import { defined, fail, hasCode, messageOf, ok, type Result } from "../../../../core/base/index.ts";
+import { defined, fail, messageOf, ok, type Result } from "../../../../core/base/index.ts";
 import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
 import { headEndpoint } from "../../../shared/api/index.ts";
 import type { JsonObject, RequestOptions } from "../../../shared/http/index.ts";
+import { hasLocalCode } from "../../../shared/http/index.ts";
 import { layoutOf } from "../../../shared/static-layout/index.ts";
 import { PathHints } from "../static/path-hints.ts";
 import { getMetadata, isPlainRefusal } from "../static/plain-http.ts";
@@ -97,7 +98,8 @@ export class Sources {
     try {
       result = await request();
     } catch (error) {
-      if (wasStatic && hasCode(error, "WRONG_BYTES")) return fail("WRONG_BYTES", messageOf(error));
+      if (wasStatic && hasLocalCode(error, "WRONG_BYTES"))
+        return fail("WRONG_BYTES", messageOf(error));
       if (wasStatic || !isPlainRefusal(error) || !(await this.#detect(server, signal))) throw error;
       result = await this.attempt(server, signal, request);
     } finally {
