@@ -77,7 +77,7 @@ async function findLinked(link: string, flags: LightFlags): Promise<LinkedMirror
   } catch (error) {
     const isDown =
       flags.cache !== undefined &&
-      (error instanceof NoHonestServerError || hasCode(error, "ROLLED_BACK"));
+      (error instanceof NoHonestServerError || hasCode(error, "ROLLED_BACK", "STALE"));
     if (!isDown && !(error instanceof AbsentError)) throw error;
     const linked = await trustLink(parseLink(link), flags);
     // The list of trees may be younger than the waiting period.

@@ -1,5 +1,13 @@
 import assert from "node:assert/strict";
-import { existsSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { describe, test } from "node:test";
 import { internalsOf } from "../../../src/app/client/verify/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
@@ -113,6 +121,34 @@ describe("an export after accidents", () => {
     await until(() => filesOf("blocked")["InRelease"] === "2", 60_000, "the tree catches up");
   });
 
+  test("an outage is not taken for the erasure of a file whose notice was lifted", async (t) => {
+    await publish("outage", { a: "old" });
+    await run("outage");
+    await publish("outage", { a: "disputed" });
+    const notice = await net().must("takedown", "outage/a", "--reason", "test", "-o", "json");
+    await net().must("takedown", "lift", `${JSON.parse(notice).number}`, "--reason", "test");
+    const server = await HostileServer.open(net().host("w0").http);
+    t.after(() => server.close());
+    let status = 503;
+    server.trick = ({ url = "" }, response) =>
+      url.includes("/blob") && Boolean(response.writeHead(status).end());
+    await assert.rejects(run("outage", open(server.url)), { code: "NO_SERVER" });
+    assert.deepEqual(filesOf("outage"), { a: "old" });
+    status = 404;
+    assert.equal((await run("outage", open(server.url))).omitted, 1);
+  });
+
+  test("records from a backup keep no taken-down file public", async () => {
+    await publish("backup", { a: "1" });
+    await run("backup");
+    cpSync(at("state-backup"), at("saved"), { recursive: true });
+    await publish("backup", { a: "1", bad: "later malware" });
+    await run("backup");
+    await net().must("takedown", "backup/bad", "--reason", "test");
+    await run("backup", { stateDirectory: at("saved"), check: "none" });
+    assert.deepEqual(filesOf("backup"), { a: "1" });
+  });
+
   test("a clock that is ahead ends no grace period, and a right one does", async () => {
     await publish("clock", { a: "1" });
     writeTexts(at("www-clock/clock"), { mine: "mine" });
@@ -128,7 +164,9 @@ describe("an export after accidents", () => {
     const options = { periodMs: 1, hook: `ls "$SMALTI_EXPORT_DIR/hooked" > ${at("seen")}` };
     await run("hooked", options);
     await net().must("takedown", "hooked/bad", "--reason", "test");
-    await assert.rejects(run("hooked", { ...options, trees: ["absent"] }), { code: "NOT_FOUND" });
+    await assert.rejects(run("hooked", { ...options, trees: ["hooked", "absent"] }), {
+      code: "NOT_FOUND",
+    });
     assert.deepEqual(filesOf("hooked"), { good: "fine" });
     await run("hooked", options);
     assert.equal(readFileSync(at("seen"), "utf8"), "good\n");

@@ -26,6 +26,7 @@ export {
   invalidResponse,
   type Lie,
   NoHonestServerError,
+  NotKeptError,
   quorumOf,
   ServerPool,
   smallHedgeMs,
@@ -54,6 +55,7 @@ export { proofOfHead, trustOfHead } from "./trust/head-proofs.ts";
 export {
   ForkError,
   type HighWaterMark,
+  isNewer,
   MarkFile,
   type MarkStore,
   StaleError,

@@ -1,4 +1,5 @@
 import type { metadataNames } from "../../shared/static-layout/index.ts";
+import type { LinkOptions } from "../links/index.ts";
 import type { MirrorClient } from "../verify/index.ts";
 import type { Tracer } from "./trace-files.ts";
 
@@ -54,6 +55,8 @@ export interface WebRootExportOptions {
 }
 
 /** Like {@link WebRootExportOptions}, with a download link as the source. Its tree and waiting period apply. */
-export interface WebRootLinkOptions extends Omit<WebRootExportOptions, "client" | "genesis"> {
+export interface WebRootLinkOptions
+  extends Omit<WebRootExportOptions, "client" | "genesis">,
+    Pick<LinkOptions, "maxAgeS" | "logWitnesses"> {
   readonly link: string;
 }

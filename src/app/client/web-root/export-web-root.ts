@@ -48,9 +48,13 @@ export async function exportWebRoot(
 }
 
 async function withLinkedSource(options: WebRootLinkOptions): Promise<WebRootExportOptions> {
-  const { link, directory, stateDirectory } = options;
+  const { link, directory, stateDirectory, maxAgeS, logWitnesses } = options;
   checkWebRoot(directory, { state: stateDirectory });
-  const { view, mount } = await openLinkView(link, { stateDirectory });
+  const { view, mount } = await openLinkView(link, {
+    stateDirectory,
+    logWitnesses,
+    ...(maxAgeS === undefined ? {} : { maxAgeS }),
+  });
   return { ...options, ...linkedSource(view, mount, options) };
 }
 
@@ -130,7 +134,7 @@ async function lockWebRoot(directory: string, id: string): Promise<FileLock> {
 }
 
 function warnOfDroppedTrees({ directory, ownership, trees, onWarning }: LockedExport): void {
-  for (const tree of ownership.provenTrees ?? [])
+  for (const tree of ownership.provenTrees ?? ownership.claim?.trees ?? [])
     if (trees?.includes(tree) === false)
       onWarning?.(
         `warning: ${join(directory, tree)} loses its proofs, updates and takedowns; to keep them, add --tree ${tree}`,

@@ -45,6 +45,7 @@ export class Exporter {
   #proven: VerifiedHead | undefined;
   /** What the hook is told about. */
   #written: Pick<VerifiedHead, "height" | "logSize" | "leaseS"> | undefined;
+  #reportedHeight: number | undefined;
   #totals = { files: 0, bytes: 0, deleted: 0, omitted: 0 };
 
   constructor(options: OpenedExport) {
@@ -91,7 +92,8 @@ export class Exporter {
       this.#throwIfStalled();
     });
     for (;;) {
-      if (await update()) await announce();
+      await update();
+      await announce();
       await sleep(pollMs, undefined, { signal: this.#options.signal });
       await retryStalled();
     }
@@ -127,13 +129,12 @@ export class Exporter {
     const isNew = before?.logSize !== newest.logSize || newest.leaseS > before.leaseS;
     const head = isNew ? newest : before;
     const trees = await root.selectTrees(head);
-    await root.applyTakedowns(head, trees, totals);
+    await this.#applyTakedowns(head);
     await root.claim(head, trees);
     await root.plan(head, trees, totals);
     totals.deleted += root.removeExpired(trees, await this.#now(head));
     const added = await this.#forEachTree(trees, (tree) => root.add(tree, totals));
     const rebuild = before === undefined && check === "content";
-    if (rebuild) this.#options.records.requireHook();
     const proofs =
       isNew && !this.#isStuck(added)
         ? await this.#metadata.prepare(client, head, { trees, rebuild })
@@ -141,6 +142,7 @@ export class Exporter {
     const current = await this.#forEachTree(added, (tree) => root.replace(head, tree, totals));
     if (this.#isStuck(current)) return this.#finish(head, current);
     const now = await this.#now(head);
+    if (proofs?.hasNewPacks) this.#options.records.requireHook();
     await proofs?.commit(now.earliestMs);
     this.#proven = head;
     totals.deleted += await root.expire(current, now);
@@ -152,7 +154,7 @@ export class Exporter {
     const root = this.#root;
     const totals = this.#totals;
     // A takedown must not wait for the past states, which the servers may lack.
-    await root.applyTakedowns(newest, root.trees, totals);
+    await this.#applyTakedowns(newest);
     const heads = await delayed.select(newest);
     await root.claim(newest, [...heads.keys()]);
     let height = 0;
@@ -167,6 +169,14 @@ export class Exporter {
     totals.deleted += await root.expire(current, await this.#now(newest));
     // Without proofs, only changed files are a reason to run the hook.
     return this.#finish({ height, logSize: 0, leaseS: 0 }, current);
+  }
+
+  async #applyTakedowns(newest: VerifiedHead): Promise<void> {
+    const { trees = this.#root.trees, records } = this.#options;
+    await this.#root.applyTakedowns(newest, trees, this.#totals);
+    // They must reach downstream copies even if a later step fails.
+    if (records.announced === undefined)
+      this.#written ??= { height: newest.height, logSize: 0, leaseS: 0 };
   }
 
   /** Runs a step for each tree that is not stalled. Returns those for which it succeeded. */
@@ -207,7 +217,8 @@ export class Exporter {
         this.#written ??= { height: state.height, logSize: 0, leaseS: 0 };
       return update;
     }
-    if (update.files + update.deleted > 0 || this.#written?.height !== state.height) {
+    if (update.files + update.deleted > 0 || this.#reportedHeight !== state.height) {
+      this.#reportedHeight = state.height;
       onUpdate?.(update);
       this.#totals = { files: 0, bytes: 0, deleted: 0, omitted: 0 };
     }
@@ -232,16 +243,15 @@ export class Exporter {
     records.announce(state);
   }
 
-  /** Wraps work so that it is skipped for a growing time after transient failures. The result tells whether it succeeded. */
-  #withBackoff(work: () => Promise<unknown>): () => Promise<boolean> {
+  /** Wraps work so that it is skipped for a growing time after transient failures. */
+  #withBackoff(work: () => Promise<unknown>): () => Promise<void> {
     let pauseMs = pollMs;
     let dueMs = 0;
     return async () => {
-      if (performance.now() < dueMs) return false;
+      if (performance.now() < dueMs) return;
       try {
         await work();
         pauseMs = pollMs;
-        return true;
       } catch (error) {
         if (!transientCodes.test(codeOf(error))) throw error;
         this.#options.onWarning?.(
@@ -249,7 +259,6 @@ export class Exporter {
         );
         dueMs = performance.now() + pauseMs;
         pauseMs = Math.min(2 * pauseMs, retryMsMax);
-        return false;
       }
     };
   }

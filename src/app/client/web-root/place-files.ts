@@ -4,7 +4,7 @@ import { lutimesSync, symlinkSync } from "node:fs";
 import type { Digest } from "../../../core/base/index.ts";
 import { isInForce, type Leaf, type Notice, noticeCovers } from "../../../core/mirror/index.ts";
 import { contentRank, copyLeaves } from "../copy/index.ts";
-import { locateContent, type MirrorClient, NoHonestServerError } from "../verify/index.ts";
+import { locateContent, type MirrorClient, NotKeptError } from "../verify/index.ts";
 import { contentKey, type PathRecord } from "./ledger.ts";
 import { linkOrCopy, type StagingArea } from "./staging-area.ts";
 import { type ExportedTree, isIntact, saveRecord, storedOf } from "./stored-files.ts";
@@ -70,7 +70,7 @@ async function stage(placement: Placement, batch: readonly PathRecord[]): Promis
     const omission = omissionOf(placement, path, leaf);
     if (omission !== undefined) omissions.push(omission);
     else if (leaf.kind === "link" || (await staging.takeLocal(leaf))) continue;
-    else if (notices.has(leaf.digest))
+    else if (notices.get(leaf.digest)?.some((one) => noticeCovers(one, { tree: tree.name, path })))
       omissions.push(...(await downloadIfKept(placement, path, leaf)));
     else missing.set(contentKey(leaf), leaf);
   }
@@ -130,7 +130,7 @@ async function downloadIfKept(
     await download(placement, new Map([[contentKey(leaf), leaf]]));
     return [];
   } catch (error) {
-    if (!(error instanceof NoHonestServerError)) throw error;
+    if (!(error instanceof NotKeptError)) throw error;
     return [{ path, cause: "unavailable", detail: "no server has it since it was taken down" }];
   }
 }

@@ -78,6 +78,9 @@ export class WebRoot {
   constructor(options: WebRootOptions) {
     this.#options = options;
     this.#ledger = options.records.ledger;
+    // A ledger from a backup has missed later runs.
+    if (this.#ledger.get("claimed") !== JSON.stringify(options.ownership.claim?.newest))
+      for (const name of this.#ledger.trees) this.#ledger.tree(name).update({ isScanned: false });
     this.#ownDirectory = join(options.directory, ownDirectoryName);
   }
 
@@ -115,6 +118,7 @@ export class WebRoot {
       newest: positionOf(newest.note, newest.height),
     });
     this.#ledger.set("id", records.id);
+    this.#ledger.set("claimed", JSON.stringify(ownership.claim?.newest ?? null));
   }
 
   /** Returns the trees to export at either state, including those that the network has deleted. Throws NOT_FOUND. */
@@ -308,7 +312,7 @@ export class WebRoot {
         listsAll: checksum,
       });
     if (!isFirst) return 0;
-    if (check !== "none" || !state.isComplete) await this.#scan(tree, checksum);
+    if (check !== "none" || !state.isComplete || !state.isScanned) await this.#scan(tree, checksum);
     this.#visited.set(name, "checked");
     return this.#applyNotices(tree);
   }

@@ -2,6 +2,7 @@ import { hasCode } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
   checkAge,
+  isNewer,
   type MirrorClient,
   NoHonestServerError,
   type NoticeBoard,
@@ -84,12 +85,11 @@ export class HeadCache {
 
   async #refresh(): Promise<void> {
     try {
-      const head = await this.#client.newestHead();
-      const isLater = this.#head === undefined || head.logSize >= this.#head.logSize;
-      if (isLater) {
-        await this.#adopt(head);
-        await this.#saved.advance(head);
-      }
+      const fetched = await this.#client.newestHead();
+      const known = this.#head ?? this.#saved.fallback;
+      const head = known && isNewer(known, fetched) ? known : fetched;
+      await this.#adopt(head);
+      await this.#saved.advance(head);
       this.#lastError = undefined;
     } catch (error) {
       this.#lastError = error as Error;

@@ -51,6 +51,14 @@ export class NoHonestServerError extends CodedError {
   }
 }
 
+/** At least half of the servers have responded that they lack what was requested. */
+export class NotKeptError extends NoHonestServerError {}
+
+const isNotMirrored = (error: unknown): boolean =>
+  hasLocalCode(error, "MIRROR_LATE") || hasLocalCode(error, "NOT_MIRRORED");
+const isNotKept = (error: unknown): boolean =>
+  isNotMirrored(error) || (error instanceof ServerError && [404, 410, 451].includes(error.status));
+
 /** A server that responds within this many milliseconds is on the local network. */
 const nearMs = 20;
 
@@ -169,8 +177,7 @@ export class ServerPool {
 
   /** Ranks a server that failed behind the others for a while. Returns a description of the failure. */
   rememberFailure(server: string, error: unknown): string {
-    const isMissing = hasLocalCode(error, "MIRROR_LATE") || hasLocalCode(error, "NOT_MIRRORED");
-    this.#ranking.record(server, isMissing ? "missing" : outcomeOf(error), {
+    this.#ranking.record(server, isNotMirrored(error) ? "missing" : outcomeOf(error), {
       isRetry: this.servers.length < 2,
     });
     return error instanceof ServerError ? error.message : `${server}: ${describeError(error)}`;
@@ -250,6 +257,8 @@ export class ServerPool {
     });
     for (const value of responses.values()) return value;
     const isLate = [...errors.values()].some((error) => hasLocalCode(error, "MIRROR_LATE"));
+    if (2 * [...errors.values()].filter(isNotKept).length >= errors.size)
+      throw new NotKeptError(description, lies, reasons, isLate);
     throw new NoHonestServerError(description, lies, reasons, isLate);
   }
 

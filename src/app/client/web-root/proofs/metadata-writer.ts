@@ -58,6 +58,8 @@ type State = v.InferOutput<ReturnType<typeof stateSchema>>;
 
 /** The metadata of a state, which is on disk but not yet current. */
 export interface PreparedMetadata {
+  /** Whether more than the head has changed. */
+  readonly hasNewPacks: boolean;
   /** Replaces the head, atomically and durably. */
   commit(nowMs?: number): Promise<void>;
 }
@@ -123,6 +125,7 @@ export class MetadataWriter {
       for (const path of new Set(names.map((tree) => nextHeadPath(this.#path, tree))))
         await this.#replace(path, textOf(state));
     return {
+      hasNewPacks: old === undefined || `${refsOf(state)}` !== `${refsOf(old)}`,
       commit: async (nowMs = Date.now()) => {
         const retired = state.bytes === old?.bytes ? old.retired : await this.#retire(state, nowMs);
         await this.#replace(join(this.#path, "head"), textOf({ ...state, retired }));

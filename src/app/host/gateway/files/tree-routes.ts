@@ -243,6 +243,8 @@ async function serveFile(
 ): Promise<FastifyReply> {
   const { responses, key, host, reply } = context;
   const treePath = location.names.join("/");
+  const refused = refuseIfWithheld(context, file.digest, { tree: location.tree, path: treePath });
+  if (refused !== undefined) return refused;
   // The index file of a directory is not at the requested path itself.
   const isDirect = !location.isPinned && location.via.join("//") === treePath && !location.hasSlash;
   const { height } = location.record;
