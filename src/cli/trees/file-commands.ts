@@ -1,6 +1,5 @@
 import { createReadStream } from "node:fs";
-import { mkdtemp, open, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
@@ -9,6 +8,7 @@ import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { bytesText, encodePath, limits } from "../../core/base/index.ts";
 import { type Leaf, noticesTree } from "../../core/mirror/index.ts";
 import { printJson, printTable } from "../lib/output.ts";
+import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { getCommand } from "./get-command.ts";
 import { openTarget } from "./open-target.ts";
 import type { ReadOptions } from "./reading.ts";
@@ -82,11 +82,11 @@ async function catLarge(
   client: MirrorClient,
   file: Extract<Leaf, { kind: "file" }>,
 ): Promise<void> {
-  const directory = await mkdtemp(join(tmpdir(), "smalti-cat-"));
   // The file loses its name first, since a closed pipe ends the process at once.
-  const handle = await exportTree(client, new Map([["content", file]]), { directory })
-    .then(() => open(join(directory, "content")))
-    .finally(() => rm(directory, { recursive: true, force: true }));
+  const handle = await withTemporaryDirectory("the file", async (directory) => {
+    await exportTree(client, new Map([["content", file]]), { directory });
+    return open(join(directory, "content"));
+  });
   const content = createReadStream("", { fd: handle.fd, autoClose: false });
   await pipeline(content, process.stdout, { end: false }).finally(() => handle.close());
 }

@@ -29,7 +29,7 @@ export class UploadView {
       this.isUploading = phase === "upload";
       this.#bar.update(doneBytes, totalBytes);
     },
-    onLate: (writer: string): void => {
+    onSlowWriter: (writer: string): void => {
       this.isToSeveral = true;
       this.#note(
         `${writer} has the update, but the receipt is late; sending it to another writer too`,

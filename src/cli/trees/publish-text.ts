@@ -1,11 +1,11 @@
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { mkdir, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { scanDirectory } from "../../app/client/local/index.ts";
 import { planPublish, publishChanges } from "../../app/client/publish/index.ts";
 import type { EpochTrust, MirrorClient } from "../../app/client/verify/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
 import { type CommonOptions, loadRoleKey, selectServers } from "../lib/context.ts";
+import { withTemporaryDirectory } from "../lib/temporary.ts";
 
 /** Adds one small file to a tree. `head` is the newest state. Returns the height that published the file. */
 export async function publishText(
@@ -17,8 +17,7 @@ export async function publishText(
   { tree, path, text }: { readonly tree: string; readonly path: string; readonly text: string },
   options: CommonOptions,
 ): Promise<number> {
-  const directory = await mkdtemp(join(tmpdir(), "smalti-text-"));
-  try {
+  return withTemporaryDirectory("a small file", async (directory) => {
     await mkdir(dirname(join(directory, path)), { recursive: true });
     await writeFile(join(directory, path), text);
     const local = await scanDirectory(directory);
@@ -27,7 +26,5 @@ export async function publishText(
     const { signer } = await loadRoleKey(options, "publisher");
     const writers = selectServers(options, trust);
     return (await publishChanges({ trust, writers, signer, plan, local })).verified.height;
-  } finally {
-    await rm(directory, { recursive: true, force: true });
-  }
+  });
 }

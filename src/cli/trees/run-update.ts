@@ -1,7 +1,6 @@
 // Runs an update and prints its course: the part that `publish`, `import`, `rm`, `cp` and `rollback` share.
 
 import { open, writeFile } from "node:fs/promises";
-import type { StreamOptions } from "../../app/client/publish/index.ts";
 import {
   fetchEarlierReceipt,
   type TreeUpdate,
@@ -59,7 +58,8 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
       const { upload } = sending;
       return {
         ...upload.listeners,
-        ...witnessOptions(flags),
+        onWitnessed: witnessNotes(),
+        witnessTimeoutMs: (flags.timeoutS ?? 30) * 1000,
         onStaged: (staged) => upload.noteStaged(staged, total),
       };
     },
@@ -71,7 +71,7 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
   };
   const result = await updateTree(session, update).finally(() => sending?.stop());
   await saveReceipt(result, session, flags);
-  printResult(result, { trust, sending }, { ...flags, ...update.options });
+  printResult(result, trust, sending, { ...flags, ...update.options });
 }
 
 interface Sending {
@@ -115,15 +115,6 @@ function warnIfInterrupted(tree: string): () => void {
   return stop;
 }
 
-function witnessOptions({
-  source,
-  timeoutS = 30,
-}: UpdateFlags): Pick<StreamOptions, "onWitnessed" | "witnessTimeoutMs"> {
-  return source === undefined
-    ? {}
-    : { onWitnessed: witnessNotes(), witnessTimeoutMs: timeoutS * 1000 };
-}
-
 async function saveReceipt(
   result: UpdateResult,
   session: UpdateSession,
@@ -139,10 +130,8 @@ async function saveReceipt(
 
 function printResult(
   result: UpdateResult,
-  {
-    trust: { network },
-    sending,
-  }: { readonly trust: EpochTrust; readonly sending: Sending | undefined },
+  { network }: EpochTrust,
+  sending: Sending | undefined,
   flags: UpdateFlags,
 ): void {
   const { plan } = result;

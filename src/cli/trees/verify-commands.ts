@@ -94,15 +94,9 @@ const listedMax = 50;
  */
 async function compare(
   view: VerifiedView,
-  {
-    directory,
-    flags,
-    onUnpublished,
-  }: {
-    readonly directory: string;
-    readonly flags: FilterFlags;
-    readonly onUnpublished: ((path: string) => void) | undefined;
-  },
+  directory: string,
+  flags: FilterFlags,
+  onUnpublished: ((path: string) => void) | undefined,
   onDifference: (difference: Difference) => void,
 ): Promise<number> {
   const { client, target, tree, path } = view;
@@ -147,16 +141,12 @@ async function verifyDirectory(
   const onUnpublished = options.strict === true ? undefined : (path: string) => skipped.push(path);
   let count = 0;
   try {
-    const files = await compare(
-      view,
-      { directory, flags: options, onUnpublished },
-      (difference) => {
-        const { path, before, after } = difference;
-        // A short list needs no temporary file.
-        for (const mismatch of diffPath(path, before, after))
-          if (++count <= listedMax || isJson) mismatches.push(mismatch);
-      },
-    );
+    const files = await compare(view, directory, options, onUnpublished, (difference) => {
+      const { path, before, after } = difference;
+      // A short list needs no temporary file.
+      for (const mismatch of diffPath(path, before, after))
+        if (++count <= listedMax || isJson) mismatches.push(mismatch);
+    });
     const ok = count === 0;
     // The process ends at once if the reader of the report closes the pipe.
     if (!ok) process.exitCode = exitCodeOf({ code: "TREE_DIFFERS" });

@@ -8,6 +8,7 @@
 
 export { assert, defined, InvariantError, unreachable } from "./assert.ts";
 export { Backoff } from "./backoff.ts";
+export { batchesByWeight } from "./batches.ts";
 export { BoundedMap, BoundedSet } from "./bounded-map.ts";
 export {
   Author,

@@ -19,7 +19,7 @@ import { auditMirror } from "../../../src/app/client/audit/index.ts";
 import { fetchVerified, genesisOf, lookUpVerified } from "../../../src/app/client/browser/index.ts";
 import { exportTree } from "../../../src/app/client/copy/index.ts";
 import { findMirror, parseLink } from "../../../src/app/client/links/index.ts";
-import { MirrorClient, streamChunksOf } from "../../../src/app/client/verify/index.ts";
+import { MirrorClient, poolOf, streamChunks } from "../../../src/app/client/verify/index.ts";
 import { MetadataWriter } from "../../../src/app/client/web-root/proofs/metadata-writer.ts";
 import { openLight } from "../../../src/app/host/light/index.ts";
 import {
@@ -160,7 +160,7 @@ test("a part of a large file is verified by its chunk list", async (t) => {
   assert.ok(entry.kind === "file" && entry.chunks);
   const file = { ...entry, chunks: entry.chunks };
   const pieces = [];
-  for await (const piece of streamChunksOf(client, {
+  for await (const piece of streamChunks(poolOf(client), {
     file,
     list: await client.chunkList(file),
     start: 300_000,

@@ -1,6 +1,13 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, codeOf, type Digest, defined, limits } from "../../../core/base/index.ts";
+import {
+  batchesByWeight,
+  CodedError,
+  codeOf,
+  type Digest,
+  defined,
+  limits,
+} from "../../../core/base/index.ts";
 import { segmentOf } from "../../../core/consensus/index.ts";
 import { type Signer, sha256, sha256Bytes } from "../../../core/crypto/index.ts";
 import { messageKinds, numbersPerMs, signAppend } from "../../../core/mirror/index.ts";
@@ -142,8 +149,8 @@ export class Appender {
         "BUSY",
         `${queuedCallsMax} calls of this appender are pending; await some of them before appending more`,
       );
-    const segments = [...splitIntoBatches(messages)].map((batch) =>
-      segmentOf(messageKinds.application, batch),
+    const segments = [...batchesByWeight(messages, batchBytesMax, ({ length }) => length + 4)].map(
+      (batch) => segmentOf(messageKinds.application, batch),
     );
     const digest = sha256(
       Buffer.concat(
@@ -318,17 +325,3 @@ function sequenceFromClock(): number {
 
 /** Errors that every honest writer returns for the same record. Bound: a constant. */
 const finalCodes = new Set(["BAD_SIGNATURE", "WRONG_GROUP", "BAD_LENGTHS", "OLD_SEQUENCE"]);
-
-function* splitIntoBatches(messages: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
-  let batch: Uint8Array[] = [];
-  let bytes = 0;
-  for (const message of messages) {
-    if (batch.length > 0 && bytes + message.length + 4 > batchBytesMax) {
-      yield batch;
-      [batch, bytes] = [[], 0];
-    }
-    batch.push(message);
-    bytes += message.length + 4;
-  }
-  if (batch.length > 0) yield batch;
-}

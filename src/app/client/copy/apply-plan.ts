@@ -47,7 +47,7 @@ export async function applyPlan(
     leaves: ReadonlyMap<string, Leaf>,
     defer?: typeof deferLeaf,
   ): Promise<void> => {
-    const filled = await fillTarget({ client, leaves, target, progress, defer });
+    const filled = await fillTarget(client, leaves, target, progress, defer);
     for (const key of ["files", "bytes", "unchanged"] as const) result[key] += filled[key];
     doneBytes += bytesOf(leaves.values());
   };

@@ -56,12 +56,7 @@ export function copyLeaves(
   return withDestination(to.directory, to, async (destination) => {
     const groups = destination.distinguishesNames() ? [] : exportCollisions(leaves.keys());
     refuseCollisions(groups[0] && { first: groups[0], count: groups.length });
-    const result = await fillTarget({
-      client,
-      leaves,
-      target: new Target(destination),
-      progress: to,
-    });
+    const result = await fillTarget(client, leaves, new Target(destination), to);
     // Other partial files may belong to other leaves.
     if (to.only !== undefined) destination.discard({ keepsPartial: false });
     return result;
@@ -77,21 +72,17 @@ export interface Collisions {
 /** A leaf that is not known to be in a target. */
 export type MissingLeaf = readonly [path: string, leaf: Leaf];
 
-/** Writes the leaves that a target lacks, in the order of their write ranks. */
-export async function fillTarget({
-  client,
-  leaves,
-  target,
-  progress,
-  defer,
-}: {
-  readonly client: MirrorClient;
-  readonly leaves: ReadonlyMap<string, Leaf>;
-  readonly target: Target;
-  readonly progress: ExportProgress;
-  /** Receives the missing links and indices instead, if more content follows in another call. */
-  readonly defer?: ((missing: MissingLeaf, rank: number) => void) | undefined;
-}): Promise<ExportResult> {
+/**
+ * Writes the leaves that a target lacks, in the order of their write ranks. `defer` receives the missing links and
+ * indices instead, if more content follows in another call.
+ */
+export async function fillTarget(
+  client: MirrorClient,
+  leaves: ReadonlyMap<string, Leaf>,
+  target: Target,
+  progress: ExportProgress,
+  defer?: (missing: MissingLeaf, rank: number) => void,
+): Promise<ExportResult> {
   const result = { files: 0, bytes: 0, unchanged: 0 };
   let unchangedBytes = 0;
   const count = (bytes: number): void => {
@@ -113,60 +104,30 @@ export async function fillTarget({
   return result;
 }
 
-async function writeLeaves(
-  missing: readonly MissingLeaf[],
-  {
-    client,
-    target,
-    count,
-    onOffset,
-  }: {
-    readonly client: MirrorClient;
-    readonly target: Target;
-    /** Called with the size of each finished leaf. */
-    readonly count: (bytes: number) => void;
-    /** Called with the bytes received so far of a large file. */
-    readonly onOffset: (offset: number) => void;
-  },
-): Promise<void> {
-  // Content that is not written yet → the files that have it.
-  const byDigest = new Map<Digest, { readonly path: string; readonly file: File }[]>();
-  const small = new Set<Digest>();
-  const medium = new Map<Digest, number>();
-  for (const item of missing.flatMap(([path, file]) =>
-    file.kind === "file" ? [{ path, file }] : [],
-  )) {
-    const { digest, size } = item.file;
-    const copies = byDigest.get(digest) ?? [];
-    byDigest.set(digest, copies);
-    copies.push(item);
-    if (size <= limits.packedBlobBytesMax) small.add(digest);
-    else if (size <= mediumBytesMax) medium.set(digest, size);
-  }
-  const writeEach = async (blobs: AsyncIterable<BulkItem>): Promise<void> => {
-    for await (const { digest, bytes } of blobs) {
-      for (const { path, file } of byDigest.get(digest) ?? []) {
-        await target.write(path, bytes, file);
-        count(file.size);
-      }
-      byDigest.delete(digest);
-    }
-  };
-  const writeAll = async (blobs: AsyncGenerator<BulkItem>): Promise<void> => {
-    // They share the generator, so a failure of one ends all.
-    const writers = Array.from({ length: concurrentWrites }, () => writeEach(blobs));
-    await Promise.allSettled(writers);
-    await Promise.all(writers);
-  };
-  await poolOf(client).sources.hints.during(byDigest, async () => {
-    await writeAll(client.smallBlobs([...small]));
+interface Writing {
+  readonly client: MirrorClient;
+  readonly target: Target;
+  /** Called with the size of each finished leaf. */
+  readonly count: (bytes: number) => void;
+  /** Called with the bytes received so far of a large file. */
+  readonly onOffset: (offset: number) => void;
+}
+
+/** Content that is not written yet → the files that have it. */
+type Unwritten = Map<Digest, { readonly path: string; readonly file: File }[]>;
+
+/** Writes small and medium files in bulk, then the other files singly, then the links. */
+async function writeLeaves(missing: readonly MissingLeaf[], writing: Writing): Promise<void> {
+  const { client, target, count, onOffset } = writing;
+  const { unwritten, small, medium } = groupByContent(missing);
+  await poolOf(client).sources.hints.during(unwritten, async () => {
+    await writeBulk(client.smallBlobs([...small]), unwritten, writing);
     if (medium.size >= mediumFilesMin) {
       const resumable = target.partialNames();
-      await writeAll(
-        client.mediumBlobs(new Map([...medium].filter(([digest]) => !resumable.has(digest)))),
-      );
+      const untouched = new Map([...medium].filter(([digest]) => !resumable.has(digest)));
+      await writeBulk(client.mediumBlobs(untouched), unwritten, writing);
     }
-    for (const { path, file } of [...byDigest.values()].flat()) {
+    for (const { path, file } of [...unwritten.values()].flat()) {
       await target.writeLarge({ client, path, file }, onOffset);
       count(file.size);
     }
@@ -176,6 +137,44 @@ async function writeLeaves(
     target.link(path, leaf.target);
     count(0);
   }
+}
+
+function groupByContent(missing: readonly MissingLeaf[]): {
+  unwritten: Unwritten;
+  small: Set<Digest>;
+  medium: Map<Digest, number>;
+} {
+  const unwritten: Unwritten = new Map();
+  const small = new Set<Digest>();
+  const medium = new Map<Digest, number>();
+  for (const [path, file] of missing) {
+    if (file.kind !== "file") continue;
+    const copies = unwritten.get(file.digest) ?? [];
+    unwritten.set(file.digest, copies);
+    copies.push({ path, file });
+    if (file.size <= limits.packedBlobBytesMax) small.add(file.digest);
+    else if (file.size <= mediumBytesMax) medium.set(file.digest, file.size);
+  }
+  return { unwritten, small, medium };
+}
+
+async function writeBulk(
+  blobs: AsyncGenerator<BulkItem>,
+  unwritten: Unwritten,
+  { target, count }: Writing,
+): Promise<void> {
+  // They share the generator, so a failure of one ends all.
+  const writers = Array.from({ length: concurrentWrites }, async () => {
+    for await (const { digest, bytes } of blobs) {
+      for (const { path, file } of unwritten.get(digest) ?? []) {
+        await target.write(path, bytes, file);
+        count(file.size);
+      }
+      unwritten.delete(digest);
+    }
+  });
+  await Promise.allSettled(writers);
+  await Promise.all(writers);
 }
 
 /** Creates directories. Returns the links, and the files whose content is still missing, by write rank. */

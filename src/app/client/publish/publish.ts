@@ -71,19 +71,10 @@ export async function publishChanges(options: {
   /** @deprecated Use `onSlowWriter`. */
   readonly onLate?: (writer: string) => void;
 }): Promise<Published> {
-  const { trust, signer, plan, source, embargo } = options;
+  const { trust, signer, plan } = options;
   await refuseSecretFiles(plan.changes, options.local, options);
   const changes = encodeChanges(plan);
-  const record = {
-    group: trust.network.group,
-    publisher: signer.publicKey,
-    tree: plan.tree,
-    changes: { digest: changesDigest(changes), bytes: changes.length },
-    nonce: randomBytes(16).toString("hex"),
-    ...(source === undefined ? {} : { source }),
-    ...(embargo === undefined ? {} : { embargo }),
-  };
-  const update = signUpdate(record, signer);
+  const update = signChanges(changes, options);
   const progress = new UploadProgress(options.onProgress);
   const sizes = sizesOf(plan.changes);
   const upload = new Upload({
@@ -112,16 +103,7 @@ export async function publishChanges(options: {
         if (suggestsChange(error)) changed ??= await findChanged(leaves()).catch(() => undefined);
         throw error;
       });
-      if (source !== undefined) {
-        const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
-        const { onWitnessed: onSeen } = options;
-        const witnessing = {
-          id,
-          observers: source.observers,
-          believed: agreementThreshold(trust, writers),
-        };
-        await waitForWitnesses({ writers: options.writers, ...witnessing, timeoutMs, onSeen });
-      }
+      await awaitImportCheck(id, options);
     },
   ).catch(async (error: unknown) => {
     if (error instanceof ApprovalNeededError && isSealedTreeName(plan.tree))
@@ -129,14 +111,38 @@ export async function publishChanges(options: {
     throw changed ?? (await findChanged(leaves()).catch(() => undefined)) ?? error;
   });
   progress.enter("done", published.writer);
-  const { outcome, conflicts } = published.verified;
-  if (outcome === "conflict")
-    throw new ConflictError(
-      isStagingTreeName(plan.tree) ? releasedTreeName(plan.tree) : plan.tree,
-      conflicts,
-    );
-  if (outcome !== "published") throw new RefusedError(outcome);
+  requirePublished(published.verified, plan.tree);
   return { ...published, uploadedBytes: progress.doneBytes };
+}
+
+type PublishOptions = Parameters<typeof publishChanges>[0];
+
+function signChanges(changes: Uint8Array, options: PublishOptions): SignedUpdate {
+  const { trust, signer, plan, source, embargo } = options;
+  const record = {
+    group: trust.network.group,
+    publisher: signer.publicKey,
+    tree: plan.tree,
+    changes: { digest: changesDigest(changes), bytes: changes.length },
+    nonce: randomBytes(16).toString("hex"),
+    ...(source === undefined ? {} : { source }),
+    ...(embargo === undefined ? {} : { embargo }),
+  };
+  return signUpdate(record, signer);
+}
+
+async function awaitImportCheck(id: Digest, options: PublishOptions): Promise<void> {
+  const { trust, writers, source, onWitnessed: onSeen } = options;
+  if (source === undefined) return;
+  const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
+  const believed = agreementThreshold(trust, writers);
+  await waitForWitnesses({ writers, id, observers: source.observers, believed, timeoutMs, onSeen });
+}
+
+function requirePublished({ outcome, conflicts }: Published["verified"], tree: string): void {
+  if (outcome === "conflict")
+    throw new ConflictError(isStagingTreeName(tree) ? releasedTreeName(tree) : tree, conflicts);
+  if (outcome !== "published") throw new RefusedError(outcome);
 }
 
 /** Returns digest → size of the distinct blobs of some changes, in the order of their encoded list. */

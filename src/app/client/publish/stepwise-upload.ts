@@ -1,4 +1,4 @@
-import { type Digest, InvariantError, limits } from "../../../core/base/index.ts";
+import { batchesByWeight, type Digest, InvariantError, limits } from "../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../core/mirror/index.ts";
 import {
   call,
@@ -30,12 +30,10 @@ const concurrentUploads = 2;
 export const settleTimeoutMs = 120_000;
 
 /** A writer that receives an upload. */
-interface Target {
+export interface Target {
   readonly writer: string;
   readonly signal: AbortSignal;
 }
-
-type Address = Pick<Target, "writer" | "signal">;
 
 /** A signed update, and where its content is. */
 export interface UploadContent {
@@ -48,15 +46,9 @@ export interface UploadContent {
   readonly progress: UploadProgress;
 }
 
-/** Uploads an update in a request for each step, to a writer that lacks the streamed upload: one before 0.3.0. */
+/** Uploads an update in a request for each step, to a writer before 0.3.0, or through a proxy that limits sizes. */
 export class StepwiseUpload {
-  readonly #update: SignedUpdate;
-  readonly #changes: Uint8Array;
-  /** Content digest → local file. Bound: one entry per local file; never modified. */
-  readonly #files: ReadonlyMap<Digest, string>;
-  /** New content → its older version. Bound: one entry per changed large file; never modified. */
-  readonly #bases: ReadonlyMap<Digest, Digest>;
-  readonly #progress: UploadProgress;
+  readonly #content: UploadContent;
   /**
    * Reusable buffers for batches: allocating one costs more than filling it. Bound: two buffers of 8 MiB, because two
    * requests run at once.
@@ -64,21 +56,17 @@ export class StepwiseUpload {
   readonly #buffers: Buffer[] = [];
 
   constructor(options: UploadContent) {
-    this.#update = options.update;
-    this.#changes = options.changes;
-    this.#files = options.files;
-    this.#bases = options.bases;
-    this.#progress = options.progress;
+    this.#content = options;
   }
 
   /** Uploads and submits the update. */
   async sendTo(writer: string, { signal }: { readonly signal: AbortSignal }): Promise<void> {
-    const { id, wire } = this.#update;
+    const { id, wire } = this.#content.update;
     const requestOptions = { body: wire, signal };
     const { state } = await call(writer, openUpdateEndpoint, {}, requestOptions);
     if (state === "ordered") return;
     if (state === "needs-changes") {
-      const options = { body: this.#changes, timeoutMs: settleTimeoutMs, signal };
+      const options = { body: this.#content.changes, timeoutMs: settleTimeoutMs, signal };
       await call(writer, uploadChangesEndpoint, { id }, options);
     }
     await this.#sendMissing({ writer, signal });
@@ -88,17 +76,16 @@ export class StepwiseUpload {
   /** Sends what the writer lacks, each blob once. Fails if the writer requests anything else. */
   async #sendMissing(target: Target): Promise<void> {
     const { writer, signal } = target;
-    const unsent = new Set(this.#files.keys());
+    const unsent = new Set(this.#content.files.keys());
     for (;;) {
-      const missing = await call(writer, missingBlobsEndpoint, { id: this.#update.id }, { signal });
+      const missing = await call(
+        writer,
+        missingBlobsEndpoint,
+        { id: this.#content.update.id },
+        { signal },
+      );
       if (missing.length === 0) return;
-      if (!missing.every(({ digest }) => unsent.delete(digest)))
-        throw new ServerError(
-          writer,
-          200,
-          "INCOMPLETE",
-          "the writer requests content that it has already received, or that is not in the update",
-        );
+      if (!missing.every(({ digest }) => unsent.delete(digest))) throw stillMissing(target);
       await this.#send(target, missing);
     }
   }
@@ -106,13 +93,14 @@ export class StepwiseUpload {
   async #send(target: Target, missing: readonly { digest: Digest; size: number }[]): Promise<void> {
     const { writer, signal } = target;
     const missingBytes = missing.reduce((sum, { size }) => sum + size, 0);
-    const report = this.#progress.expect(writer, missingBytes);
+    const report = this.#content.progress.expect(writer, missingBytes);
     const small = missing.filter(({ size }) => size <= limits.packedBlobBytesMax);
-    await forEachConcurrent(splitIntoBatches(small), concurrentUploads, async (batch) => {
+    const batches = batchesByWeight(small, bulkBytes, ({ size }) => bulkHeaderBytes + size);
+    await forEachConcurrent(batches, concurrentUploads, async (batch) => {
       const buffer = this.#buffers.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
       const body = this.#encodeBulk(batch, buffer);
       const options = { body, timeoutMs: settleTimeoutMs, signal };
-      await call(writer, uploadBlobsEndpoint, { id: this.#update.id }, options);
+      await call(writer, uploadBlobsEndpoint, { id: this.#content.update.id }, options);
       // Only after a success: after a failure the buffer may still be in transit.
       this.#buffers.push(buffer);
       report(batch.reduce((sum, { size }) => sum + size, 0));
@@ -124,7 +112,7 @@ export class StepwiseUpload {
   }
 
   #file(digest: Digest): string {
-    const file = this.#files.get(digest);
+    const file = this.#content.files.get(digest);
     if (file === undefined) throw new InvariantError(`no local file has the content ${digest}`);
     return file;
   }
@@ -142,15 +130,15 @@ export class StepwiseUpload {
 
   /** Uploads a large file. Resumes an interrupted upload, and sends only the delta against an older version. */
   async #sendLarge(
-    { writer, signal }: Address,
+    { writer, signal }: Target,
     blob: { digest: Digest; size: number },
     report: (bytes: number) => void,
   ): Promise<void> {
     const { digest, size } = blob;
-    const { id } = this.#update;
+    const { id } = this.#content.update;
     const file = this.#file(digest);
     const offset = await call(writer, uploadOffsetEndpoint, { id, digest }, { signal });
-    const base = this.#bases.get(digest);
+    const base = this.#content.bases.get(digest);
     if (
       offset === 0 &&
       base !== undefined &&
@@ -165,20 +153,8 @@ export class StepwiseUpload {
   }
 }
 
-function* splitIntoBatches(
-  blobs: readonly { digest: Digest; size: number }[],
-): Generator<{ digest: Digest; size: number }[]> {
-  let batch: { digest: Digest; size: number }[] = [];
-  let bytes = 0;
-  for (const blob of blobs) {
-    const size = bulkHeaderBytes + blob.size;
-    if (bytes + size > bulkBytes) {
-      yield batch;
-      batch = [];
-      bytes = 0;
-    }
-    batch.push(blob);
-    bytes += size;
-  }
-  if (batch.length > 0) yield batch;
+export function stillMissing({ writer }: Target): ServerError {
+  const detail =
+    "the writer requests content that it has already received, or that is not in the update";
+  return new ServerError(writer, 200, "INCOMPLETE", detail);
 }

@@ -6,7 +6,13 @@ import { call, type UploadState, uploadEndpoint } from "../../shared/api/index.t
 import { forEachConcurrent } from "../../shared/async/index.ts";
 import { frameOf, ServerError, writeItemHeader } from "../../shared/http/index.ts";
 import { sendDelta } from "./delta-upload.ts";
-import { StepwiseUpload, settleTimeoutMs, type UploadContent } from "./stepwise-upload.ts";
+import type { Target } from "./stepwise-upload.ts";
+import {
+  StepwiseUpload,
+  settleTimeoutMs,
+  stillMissing,
+  type UploadContent,
+} from "./stepwise-upload.ts";
 import { encodeItems, type LocalItem } from "./upload-body.ts";
 
 /** Content up to this size is sent without asking whether the writer has it: it fits TCP's initial window. */
@@ -27,11 +33,6 @@ const concurrentDeltas = 4;
 const unsupportedStatuses: readonly number[] = [404, 405, 413, 415];
 
 type OpenState = Extract<UploadState, { state: "open" }>;
-
-interface Target {
-  readonly writer: string;
-  readonly signal: AbortSignal;
-}
 
 /** An update to upload. */
 export interface UploadOptions extends UploadContent {
@@ -211,12 +212,6 @@ async function* inPieces(parts: readonly Uint8Array[]): AsyncGenerator<Uint8Arra
   for (const part of parts)
     for (let at = 0; at < part.length; at += limits.blobChunkBytes)
       yield part.subarray(at, at + limits.blobChunkBytes);
-}
-
-function stillMissing({ writer }: Target): ServerError {
-  const detail =
-    "the writer requests content that it has already received, or that is not in the update";
-  return new ServerError(writer, 200, "INCOMPLETE", detail);
 }
 
 /** Counts as a refusal, so it ends the update only if an honest writer is among those that lack the content. */

@@ -168,7 +168,7 @@ export class RegisterClient {
       const proposal = signProposal({ group, name, at: { n, client }, value }, signer);
       const outcome = await this.#prepare(proposal, params, consents);
       if ("consents" in outcome) return this.#completeWrite({ ...proposal, ...outcome });
-      params = await this.#recoverFromRefusal(outcome, { before: params, own: proposal, consents });
+      params = await this.#recoverFromRefusal(outcome, params, proposal, consents);
     }
     throw new CodedError("REGISTER_CONTENDED", `others keep writing ${name}; try again`);
   }
@@ -222,11 +222,9 @@ export class RegisterClient {
    */
   async #recoverFromRefusal(
     { record, open, hasConsents }: Refused,
-    {
-      before: previous,
-      own: proposal,
-      consents,
-    }: { readonly before: PrepareParams; readonly own: Proposal; readonly consents: Consents },
+    previous: PrepareParams,
+    proposal: Proposal,
+    consents: Consents,
   ): Promise<PrepareParams> {
     const base = record ?? previous.base;
     const blocking = open

@@ -43,7 +43,7 @@ export interface UpdateOptions extends LocalFlags, DeletionLimits {
 
 type Listeners = Pick<
   StreamOptions,
-  "onProgress" | "onLate" | "onStaged" | "onWitnessed" | "witnessTimeoutMs"
+  "onProgress" | "onSlowWriter" | "onStaged" | "onWitnessed" | "witnessTimeoutMs"
 >;
 type Release = Omit<Parameters<typeof publishEmbargoed>[0], "directory"> & Pick<Remote, "trust">;
 

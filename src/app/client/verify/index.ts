@@ -15,7 +15,7 @@ export {
   requestQuorum,
   sortByResponsiveness,
 } from "./read/any-server.ts";
-export { ContentClient, locateContent, poolOf, streamChunksOf } from "./read/content-client.ts";
+export { ContentClient, locateContent, poolOf } from "./read/content-client.ts";
 export { fetchBulk, mediumBytesMax } from "./read/fetch-bulk.ts";
 export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { FetchedNodes } from "./read/fetched-nodes.ts";
@@ -31,6 +31,7 @@ export {
   ServerPool,
   smallHedgeMs,
 } from "./read/server-pool.ts";
+export { streamChunks } from "./read/stream-chunks.ts";
 export {
   countLeaves,
   differencesIn,

@@ -149,7 +149,10 @@ export class BlobFetcher {
       const sources = this.#order(hint, lowProgressRounds);
       failedRounds = await this.#runRound(
         { ...shared, missing },
-        { sources, isNeeded, failedRounds, budget },
+        sources,
+        isNeeded,
+        failedRounds,
+        budget,
       );
       lowProgressRounds = isLowProgress(before, missing.size) ? lowProgressRounds + 1 : 0;
       if (failedRounds === 0) backoff.reset();
@@ -163,17 +166,10 @@ export class BlobFetcher {
   /** Tries each source once. Returns the number of consecutive rounds without progress. */
   async #runRound(
     shared: Attempts,
-    {
-      sources,
-      isNeeded,
-      failedRounds,
-      budget,
-    }: {
-      readonly sources: readonly string[];
-      readonly isNeeded: BlobNeed;
-      readonly failedRounds: number;
-      readonly budget: SlowSourceBudget | undefined;
-    },
+    sources: readonly string[],
+    isNeeded: BlobNeed,
+    failedRounds: number,
+    budget: SlowSourceBudget | undefined,
   ): Promise<number> {
     const { missing } = shared;
     await runInSlices(

@@ -107,9 +107,7 @@ export class DeltaDownload {
     const { blobs, log, onBytes } = this.#options;
     const { digest, size, splice } = blob;
     const middle =
-      changed > 0
-        ? await requestRest(source, { digest, size, splice }, options)
-        : Readable.from([]);
+      changed > 0 ? await requestRest(source, digest, size, splice, options) : Readable.from([]);
     try {
       const isStored = await putSpliced(
         blobs,
@@ -163,11 +161,9 @@ async function findSplice(
 /** Requests the bytes of a blob that a splice does not copy. The caller must destroy the body. */
 async function requestRest(
   source: string,
-  {
-    digest,
-    size,
-    splice,
-  }: { readonly digest: Digest; readonly size: number; readonly splice: Splice },
+  digest: Digest,
+  size: number,
+  splice: Splice,
   options: RequestOptions,
 ): Promise<Readable> {
   const { prefix, suffix, copies } = splice;

@@ -93,15 +93,13 @@ export class EmbargoDecryptor {
       for (const { id } of updates) this.#running.delete(id);
     });
     for (const { id } of updates) this.#running.set(id, ended);
-    void this.#repeatWhileOpen(embargo.tree, { first, attempt });
+    void this.#repeatWhileOpen(embargo.tree, first, attempt);
   }
 
   #repeatWhileOpen(
     tree: string,
-    {
-      first,
-      attempt,
-    }: { readonly first: Promise<boolean>; readonly attempt: () => Promise<boolean> },
+    first: Promise<boolean>,
+    attempt: () => Promise<boolean>,
   ): Promise<void> {
     const { tasks, notifier, isOpen } = this.#deps;
     const started = [first];
@@ -149,22 +147,16 @@ export class EmbargoDecryptor {
     try {
       const bytesMax = [...parts.values()].reduce((sum, size) => sum + size, 0);
       const listed = reader.blobs({ countMax: limits.changesMax + 2, bytesMax });
-      return await this.#storeBlobs({ reader, listed, tree }, released);
+      return await this.#storeBlobs(tree, reader, listed, released);
     } finally {
       await reader.close();
     }
   }
 
   async #storeBlobs(
-    {
-      reader,
-      listed,
-      tree,
-    }: {
-      readonly tree: string;
-      readonly reader: DecryptingReader;
-      readonly listed: AsyncIterable<EmbargoBlob>;
-    },
+    tree: string,
+    reader: DecryptingReader,
+    listed: AsyncIterable<EmbargoBlob>,
     released: ReleasedContent,
   ): Promise<number> {
     const { blobs, takedowns } = this.#deps;

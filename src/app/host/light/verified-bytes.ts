@@ -7,7 +7,8 @@ import {
   type ChunkedFile,
   type MirrorClient,
   NoHonestServerError,
-  streamChunksOf,
+  poolOf,
+  streamChunks,
 } from "../../client/verify/index.ts";
 import type { ScratchSpace } from "./scratch-space.ts";
 
@@ -43,7 +44,7 @@ export async function* verifiedBytes(
   if (list === undefined || !hasChunks(file)) return yield* streamViaDisk(client, range, spool);
   let hasStarted = false;
   try {
-    for await (const piece of streamChunksOf(client, { file, list, start, end })) {
+    for await (const piece of streamChunks(poolOf(client), { file, list, start, end })) {
       hasStarted = true;
       yield piece;
     }

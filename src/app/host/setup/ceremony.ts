@@ -65,7 +65,7 @@ export async function runCeremony(options: CeremonyOptions): Promise<CeremonyRes
   const others = options.others.map(({ key, http }) => ({ key, http: `${http}${path}` }));
   const participant = new CeremonyParticipant({ id, keys, faults }, { signer, verifier, value });
   const server = createServer({ connectionsCheckingInterval: 500 }, (request, response) => {
-    handleRequest(request, response, { plan, participant, path }).catch(() => response.destroy());
+    handleRequest(request, response, plan, participant, path).catch(() => response.destroy());
   });
   server.maxConnections = 16 * keys.length;
   // Unauthenticated clients must not occupy these connections for long.
@@ -104,11 +104,9 @@ async function close(server: Server): Promise<void> {
 async function handleRequest(
   request: IncomingMessage,
   response: ServerResponse,
-  {
-    plan,
-    participant,
-    path,
-  }: { readonly plan: object; participant: CeremonyParticipant; path: string },
+  plan: object,
+  participant: CeremonyParticipant,
+  path: string,
 ): Promise<void> {
   const respond = (status: number, body: object): void => {
     response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));

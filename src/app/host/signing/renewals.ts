@@ -274,27 +274,22 @@ export class Renewals {
     const onWaiting = (): void => {
       deadlineMs = performance.now() + timeoutMs;
     };
-    await this.#publish(tree, due, { day: attempt.day, isCancelled, onWaiting }).catch(
-      (error: unknown) => {
-        if (!(error instanceof CancelledError))
-          return this.#signSeparately(error, { tree, due, run: attempt });
-        if (!isTimedOut()) return undefined;
-        const reason = "too few writers requested its signature in time";
-        for (const file of due.slice(0, 1))
-          this.#skip(file, attempt, { reason, kind: "transient" });
-        throw error;
-      },
-    );
+    await this.#publish(tree, due, attempt.day, isCancelled, onWaiting).catch((error: unknown) => {
+      if (!(error instanceof CancelledError))
+        return this.#signSeparately(error, tree, due, attempt);
+      if (!isTimedOut()) return undefined;
+      const reason = "too few writers requested its signature in time";
+      for (const file of due.slice(0, 1)) this.#skip(file, attempt, { reason, kind: "transient" });
+      throw error;
+    });
   }
 
   /** Signs the files of a group one by one, because one of them cannot be signed. */
   async #signSeparately(
     error: unknown,
-    {
-      tree,
-      due,
-      run: attempt,
-    }: { readonly tree: string; readonly due: readonly UnsignedFile[]; readonly run: Attempt },
+    tree: string,
+    due: readonly UnsignedFile[],
+    attempt: Attempt,
   ): Promise<void> {
     const [first, ...others] = due;
     if (others.length > 0) {
@@ -318,15 +313,9 @@ export class Renewals {
   async #publish(
     tree: string,
     due: readonly UnsignedFile[],
-    {
-      day,
-      isCancelled,
-      onWaiting,
-    }: {
-      readonly day: number;
-      readonly isCancelled: () => boolean;
-      readonly onWaiting: () => void;
-    },
+    day: number,
+    isCancelled: () => boolean,
+    onWaiting: () => void,
   ): Promise<void> {
     const files = new Map<string, UnsignedFile[]>();
     for (const file of due) files.set(file.path, [...(files.get(file.path) ?? []), file]);

@@ -382,11 +382,12 @@ export async function* requestBulk(
       ssrfGuard,
       signal: stop.signal,
     });
-    yield* requestedOnly(readBulk(withMinimumRate(body, options), itemBytesMax), {
+    yield* requestedOnly(
+      readBulk(withMinimumRate(body, options), itemBytesMax),
       url,
       digests,
-      extraBytesMax: extra?.bytesMax ?? 0,
-    });
+      extra?.bytesMax ?? 0,
+    );
   } catch (error) {
     throw stop.causeOf(error);
   } finally {
@@ -397,15 +398,9 @@ export async function* requestBulk(
 /** Passes items through, and throws at the first one that is repeated or not requested, beyond `extraBytesMax`. */
 async function* requestedOnly(
   items: AsyncIterable<BulkItem>,
-  {
-    url,
-    digests,
-    extraBytesMax,
-  }: {
-    readonly url: string;
-    readonly digests: ReadonlySet<Digest>;
-    readonly extraBytesMax: number;
-  },
+  url: string,
+  digests: ReadonlySet<Digest>,
+  extraBytesMax: number,
 ): AsyncGenerator<BulkItem> {
   const outstanding = new Set(digests);
   let extraBytes = 0;

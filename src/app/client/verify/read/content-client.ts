@@ -1,10 +1,10 @@
 import { BoundedMap, type Digest, limits, type Result } from "../../../../core/base/index.ts";
+import { sha256 } from "../../../../core/crypto/index.ts";
 import { chunksDigest } from "../../../../core/mirror/index.ts";
 import { chunksEndpoint, urlAt } from "../../../shared/api/index.ts";
 import { type BulkItem, defaultTimeoutMs, ServerError } from "../../../shared/http/index.ts";
 import { fetchBulk, fetchMedium } from "./fetch-bulk.ts";
 import { type ChunkedFile, convictSuspects, fetchChunks } from "./fetch-chunks.ts";
-import { isBlob } from "./is-blob.ts";
 import { type BlobSink, downloadRemainder } from "./large-blob.ts";
 import {
   invalidResponse,
@@ -14,22 +14,14 @@ import {
   ServerPool,
   smallHedgeMs,
 } from "./server-pool.ts";
-import { type ChunkRange, streamChunks } from "./stream-chunks.ts";
+import { streamChunks } from "./stream-chunks.ts";
 
 /** A smaller file is not worth the round trip for its chunk list. */
 const dividedBytesMin = 8 * 1024 * 1024;
 const suspectFilesMax = 64;
 const done: Result<undefined> = { ok: true, value: undefined };
 
-/** {@link streamChunks} from the servers of a client. It is not a method, because those are public. */
-export function streamChunksOf(
-  client: ContentClient,
-  range: ChunkRange,
-): AsyncGenerator<Uint8Array> {
-  return streamChunks(poolOf(client), range);
-}
-
-/** The servers of a client, for other parts of this module. */
+/** The servers of a client. The library does not export them. */
 export function poolOf(client: ContentClient): ServerPool {
   // Brackets give access to the protected member.
   return client["pool"];
@@ -162,7 +154,7 @@ export class ContentClient {
           deadlineMs: this.pool.msFor(limits.blobChunkBytes),
         },
       );
-      return isBlob(bytes, digest)
+      return sha256(bytes) === digest
         ? { ok: true, value: bytes }
         : invalidResponse(`${url} does not match the certified content`);
     };

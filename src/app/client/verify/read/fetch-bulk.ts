@@ -1,9 +1,9 @@
 import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
+import { sha256 } from "../../../../core/crypto/index.ts";
 import { type DirectoryNode, nodeDigest, readNode } from "../../../../core/mirror/index.ts";
 import type { NodeHint } from "../../../shared/api/index.ts";
 import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
 import { type BulkItem, hasLocalCode, ServerError } from "../../../shared/http/index.ts";
-import { isBlob } from "./is-blob.ts";
 import { invalidResponse, NoHonestServerError, type ServerPool } from "./server-pool.ts";
 import type { BulkLimits } from "./source.ts";
 
@@ -25,7 +25,7 @@ interface VerifiedItem extends BulkItem {
 }
 
 function verifyBlob(item: BulkItem): VerifiedItem | undefined {
-  return isBlob(item.bytes, item.digest) ? item : undefined;
+  return sha256(item.bytes) === item.digest ? item : undefined;
 }
 
 function verifyNode({ digest, bytes }: BulkItem): VerifiedItem | undefined {

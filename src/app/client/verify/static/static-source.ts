@@ -82,22 +82,16 @@ export class StaticSource implements Source {
           bytes.length,
         );
       };
-      return this.#withSearch({ kind, missing, signal }, async () => {
-        await this.#fetchEach({ kind, missing, onItem }, { ...options, signal });
+      return this.#withSearch(kind, missing, signal, async () => {
+        await this.#fetchEach(kind, missing, onItem, { ...options, signal });
         return missing.size === 0 || undefined;
       }).then(() => undefined);
     });
 
   async #fetchEach(
-    {
-      kind,
-      missing,
-      onItem,
-    }: {
-      readonly kind: Kind;
-      readonly missing: ReadonlySet<Digest>;
-      readonly onItem: (digest: Digest, bytes: Uint8Array) => void;
-    },
+    kind: Kind,
+    missing: ReadonlySet<Digest>,
+    onItem: (digest: Digest, bytes: Uint8Array) => void,
     options: BulkLimits,
   ): Promise<void> {
     const { deadlineMs = defaultTimeoutMs, itemBytesMax = limits.packedBlobBytesMax } = options;
@@ -121,15 +115,9 @@ export class StaticSource implements Source {
 
   /** Runs `work`, which returns `undefined` if it lacks a path. Then it searches the trees, and runs it again. */
   #withSearch<T>(
-    {
-      kind,
-      missing,
-      signal,
-    }: {
-      readonly kind: Kind;
-      readonly missing: Iterable<Digest>;
-      readonly signal: AbortSignal | undefined;
-    },
+    kind: Kind,
+    missing: Iterable<Digest>,
+    signal: AbortSignal | undefined,
     work: () => Promise<T | undefined>,
   ): Promise<T> {
     const { hints, isLastResort } = this.#options;
@@ -155,7 +143,7 @@ export class StaticSource implements Source {
     { signal }: RequestOptions,
     work: () => Promise<T | undefined>,
   ): Promise<T> {
-    return this.#withSearch({ kind: "blobs", missing: [digest], signal }, work);
+    return this.#withSearch("blobs", [digest], signal, work);
   }
 
   /** Requests the first path that the server has. Another path with the same content may have been taken down. */

@@ -112,7 +112,7 @@ export async function replayEpochs(
     ended =
       ended !== undefined && isVoidRefounding(network, next ?? at)
         ? stateAtRefounding(ended, network)
-        : await replayEpoch(store, { network, at: next ?? at, verifier });
+        : await replayEpoch(store, network, next ?? at, verifier);
   }
   assert(ended !== undefined, "a replay plan has an epoch");
   state.write([[stateKeys.certifiedState, encodeState(ended)]]);
@@ -139,11 +139,9 @@ function epochStartWrites(
 /** Executes the batches of an epoch up to the checkpoint `at`. Returns the state at that checkpoint. */
 async function replayEpoch(
   store: HostStore,
-  {
-    network,
-    at,
-    verifier,
-  }: { readonly network: Network; readonly at: EpochEnd; readonly verifier: Verifier },
+  network: Network,
+  at: EpochEnd,
+  verifier: Verifier,
 ): Promise<MirrorState> {
   const { state, blobs } = store;
   const lists = new Map<string, EncodedChanges>();
