@@ -2,14 +2,16 @@ import { createHash, type Hash } from "node:crypto";
 import {
   constants,
   createReadStream,
+  lstatSync,
   readdirSync,
   readFileSync,
   readlinkSync,
   type Stats,
   symlinkSync,
   unlinkSync,
+  writeFileSync,
 } from "node:fs";
-import { type FileHandle, open } from "node:fs/promises";
+import { type FileHandle, open, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
@@ -65,29 +67,22 @@ export class Target {
     this.#directory.moveIn(temporary, path);
   }
 
-  /** Creates an empty unfinished file. The umask, or a default ACL, decides its mode. */
-  async #create(file: File): Promise<{ readonly temporary: string; readonly handle: FileHandle }> {
-    const temporary = this.#destination.temporary();
-    return { temporary, handle: await open(temporary, "wx", file.executable ? 0o777 : 0o666) };
-  }
-
   /** Returns the mode that a new file gets. `process.umask()` would clear the umask briefly, for all threads. */
-  async #modeOfNew(file: File): Promise<number> {
-    const { temporary, handle } = await this.#create(file);
-    const { mode } = await handle.stat().finally(() => handle.close());
+  #modeOfNew(file: File): number {
+    const temporary = this.#destination.temporary();
+    writeFileSync(temporary, "", creationOf(file));
+    const { mode } = lstatSync(temporary);
     unlinkSync(temporary);
     return mode & 0o777;
   }
 
-  /** Writes bytes that are verified already. */
+  /** Writes bytes that are verified already. For a small file, trips to the thread pool would cost more than the write. */
   async write(path: string, bytes: Uint8Array, file: File): Promise<void> {
-    const { temporary, handle } = await this.#create(file);
-    const fill = async (): Promise<void> => {
-      await handle.writeFile(bytes);
-      if (bytes.length > limits.packedBlobBytesMax) await handle.sync();
-    };
+    const temporary = this.#destination.temporary();
     try {
-      await fill().finally(() => handle.close());
+      if (bytes.length <= limits.packedBlobBytesMax)
+        writeFileSync(temporary, bytes, creationOf(file));
+      else await writeFile(temporary, bytes, { ...creationOf(file), flush: true });
       this.#commit(path, temporary, file);
     } catch (error) {
       throw withPath(error, this.#directory.pathOf(path));
@@ -109,7 +104,7 @@ export class Target {
     const handle = await open(partial, flags, 0o600);
     try {
       await client.large(file, fileSink(handle, partial, onBytes));
-      await handle.chmod(await this.#modeOfNew(file));
+      await handle.chmod(this.#modeOfNew(file));
       await handle.sync();
       const verified = await handle.stat();
       this.#destination.requireOwnership();
@@ -130,6 +125,11 @@ export class Target {
     if (stat?.ino === written.ino && stat.mtimeMs === written.mtimeMs && stat.size === file.size)
       this.#onFile?.(path, stat);
   }
+}
+
+/** The umask, or a default ACL, decides the mode. */
+function creationOf({ executable }: File): { readonly flag: string; readonly mode: number } {
+  return { flag: "wx", mode: executable ? 0o777 : 0o666 };
 }
 
 /** Whether a local file has the kind, size and mode of a tree's file. */

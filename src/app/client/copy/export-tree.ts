@@ -28,7 +28,7 @@ interface ExportProgress {
 
 /** With fewer medium files, a shared response saves less than resuming an interrupted download can. */
 const mediumFilesMin = 4;
-/** Files that are written at once. One at a time, the trips to the thread pool take longer than the download. */
+/** Files that are written at once. Each medium one waits for an fsync. */
 const concurrentWrites = 8;
 
 /**
@@ -163,12 +163,16 @@ async function writeBulk(
   unwritten: Unwritten,
   { target, count }: Writing,
 ): Promise<void> {
+  let yieldAtMs = 0;
   // They share the generator, so a failure of one ends all.
   const writers = Array.from({ length: concurrentWrites }, async () => {
     for await (const { digest, bytes } of blobs) {
       for (const { path, file } of unwritten.get(digest) ?? []) {
         await target.write(path, bytes, file);
         count(file.size);
+        if (performance.now() < yieldAtMs) continue;
+        await setImmediate();
+        yieldAtMs = performance.now() + yieldIntervalMs;
       }
       unwritten.delete(digest);
     }
