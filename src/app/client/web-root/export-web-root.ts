@@ -169,7 +169,19 @@ async function exportWhereSpaceIs(locked: LockedExport): Promise<WebRootUpdate> 
 }
 
 async function exportWithRecords(locked: LockedExport): Promise<WebRootUpdate> {
-  const records = await Records.open(locked.stateDirectory, locked.ownership.claim?.ledger);
+  const { directory, stateDirectory, ownership } = locked;
+  // A hook would delete the files of a wiped tree downstream.
+  if (
+    ownership.claim?.trees.some(
+      (tree) => locked.trees?.includes(tree) !== false && !existsSync(join(directory, tree)),
+    )
+  )
+    await ownership.save({ wasComplete: false });
+  const records = await Records.open(
+    stateDirectory,
+    join(directory, ownDirectoryName),
+    ownership.claim?.ledger,
+  );
   let isSound = false;
   try {
     const exporter = new Exporter({ ...locked, records });

@@ -75,7 +75,10 @@ export class Exporter {
   }
 
   async once(): Promise<WebRootUpdate> {
-    const update = await this.#update();
+    const update = await this.#update().catch(async (error: unknown) => {
+      if (this.#totals.deleted > 0 && transientCodes.test(codeOf(error))) await this.#announce();
+      throw error;
+    });
     await this.#announce();
     this.#throwIfStalled();
     return update;
@@ -109,6 +112,7 @@ export class Exporter {
         `another program has removed the lock in ${directory}; stop it, and start the export again`,
       );
     this.#root.admit(newest);
+    this.#options.records.beginUpdate();
     const update = await (this.#delayed
       ? this.#updateDelayed(newest, this.#delayed)
       : this.#updateNewest(newest));
@@ -142,7 +146,7 @@ export class Exporter {
     const current = await this.#forEachTree(added, (tree) => root.replace(head, tree, totals));
     if (this.#isStuck(current)) return this.#finish(head, current);
     const now = await this.#now(head);
-    if (proofs?.hasNewPacks) this.#options.records.requireHook();
+    if (proofs?.hasNewPacks) this.#options.records.beforeChange();
     await proofs?.commit(now.earliestMs);
     this.#proven = head;
     totals.deleted += await root.expire(current, now);

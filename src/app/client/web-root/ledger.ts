@@ -75,11 +75,11 @@ export class Ledger {
   }
 
   /** `network` is the identity of the exported network, and `id` that of the ledger. */
-  get(name: "network" | "id" | "claimed"): string | undefined {
+  get(name: "network" | "id"): string | undefined {
     return this.#database.get(`setting|${name}`) as string | undefined;
   }
 
-  set(name: "network" | "id" | "claimed", value: string): void {
+  set(name: "network" | "id", value: string): void {
     if (this.get(name) !== value) this.#database.putSync(`setting|${name}`, value);
   }
 

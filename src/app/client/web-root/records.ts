@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { codeOf } from "../../../core/base/index.ts";
 import { lstatIfPresent, removeFile, syncPath } from "../directory/index.ts";
+import { readCounter, writeCounter } from "./change-counter.ts";
 import { Ledger } from "./ledger.ts";
 
 /** LMDB would create a sparse lock file and map it, which raises SIGBUS on a full disk. */
@@ -34,27 +35,39 @@ export class Records {
   readonly ledger: Ledger;
   readonly id: string;
   readonly #path: string;
+  readonly #ownDirectory: string;
+  #isCounted = false;
   #announced: string | undefined;
 
-  private constructor(path: string, ledger: Ledger) {
+  private constructor(path: string, ledger: Ledger, ownDirectory: string) {
+    this.#ownDirectory = ownDirectory;
     this.#path = path;
     this.ledger = ledger;
     this.id = ledger.get("id") ?? randomUUID();
     this.#announced = readIfPresent(join(path, "announced"));
   }
 
-  /** `id` is the ledger that the web root names. Any other has missed changes. A ledger of 0.3.0 has no id. */
-  static async open(directory: string, id: string | undefined): Promise<Records> {
+  /**
+   * `id` is the ledger that the web root names; one of 0.3.0 has none. Any other has missed changes, and so has a backup
+   * whose counter is below that in the web root's `ownDirectory`.
+   */
+  static async open(
+    directory: string,
+    ownDirectory: string,
+    id: string | undefined,
+  ): Promise<Records> {
     const path = join(directory, "ledger.v1");
-    if (isWhole(path)) {
+    const count = readCounter(ownDirectory);
+    if (readCounter(path) >= count && isWhole(path)) {
       const ledger = new Ledger(path);
-      if (ledger.get("id") === id) return new Records(path, ledger);
+      if (ledger.get("id") === id) return new Records(path, ledger, ownDirectory);
       await ledger.close();
     }
     rmSync(path, { recursive: true, force: true });
     mkdirSync(path);
     renewLockFile(path);
-    return new Records(path, new Ledger(path));
+    writeCounter(path, count || 0);
+    return new Records(path, new Ledger(path), ownDirectory);
   }
 
   /** The state for which the hook has last succeeded, unless a file has changed since. */
@@ -67,8 +80,17 @@ export class Records {
     writeFileSync(join(this.#path, "announced"), state);
   }
 
-  /** Records durably that the hook must run. Call it before a file changes. */
-  readonly requireHook = (): void => {
+  beginUpdate(): void {
+    this.#isCounted = false;
+  }
+
+  /** Records durably that the hook must run, and that earlier copies of the records are outdated. */
+  readonly beforeChange = (): void => {
+    if (!this.#isCounted) {
+      const count = readCounter(this.#path) + 1;
+      for (const directory of [this.#path, this.#ownDirectory]) writeCounter(directory, count);
+      this.#isCounted = true;
+    }
     if (this.#announced === undefined) return;
     removeFile(join(this.#path, "announced"));
     syncPath(this.#path);

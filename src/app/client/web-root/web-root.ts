@@ -78,9 +78,6 @@ export class WebRoot {
   constructor(options: WebRootOptions) {
     this.#options = options;
     this.#ledger = options.records.ledger;
-    // A ledger from a backup has missed later runs.
-    if (this.#ledger.get("claimed") !== JSON.stringify(options.ownership.claim?.newest))
-      for (const name of this.#ledger.trees) this.#ledger.tree(name).update({ isScanned: false });
     this.#ownDirectory = join(options.directory, ownDirectoryName);
   }
 
@@ -118,7 +115,6 @@ export class WebRoot {
       newest: positionOf(newest.note, newest.height),
     });
     this.#ledger.set("id", records.id);
-    this.#ledger.set("claimed", JSON.stringify(ownership.claim?.newest ?? null));
   }
 
   /** Returns the trees to export at either state, including those that the network has deleted. Throws NOT_FOUND. */
@@ -238,7 +234,7 @@ export class WebRoot {
     const { directory, records } = this.#options;
     return {
       name,
-      directory: new TreeDirectory(join(directory, name), records.requireHook),
+      directory: new TreeDirectory(join(directory, name), records.beforeChange),
       ledger: this.#ledger.tree(name),
     };
   }

@@ -51,7 +51,7 @@ export class NoHonestServerError extends CodedError {
   }
 }
 
-/** At least half of the servers have responded that they lack what was requested. */
+/** Most servers have responded that they lack what was requested. */
 export class NotKeptError extends NoHonestServerError {}
 
 const isNotMirrored = (error: unknown): boolean =>
@@ -257,7 +257,7 @@ export class ServerPool {
     });
     for (const value of responses.values()) return value;
     const isLate = [...errors.values()].some((error) => hasLocalCode(error, "MIRROR_LATE"));
-    if (2 * [...errors.values()].filter(isNotKept).length >= errors.size)
+    if (2 * [...errors.values()].filter(isNotKept).length > errors.size)
       throw new NotKeptError(description, lies, reasons, isLate);
     throw new NoHonestServerError(description, lies, reasons, isLate);
   }
