@@ -24,6 +24,7 @@ for kind in ed25519 rsa1024; do
   gpg --export-secret-keys $kind > $kind.sec
   gpg --export $kind > $kind.pub
 done
+{ gpg --export; gpg --export-options backup --export-secret-keys; } > backup.sec
 gpg -a --export-secret-keys > armoured.sec
 gpg -a --export > armoured.pub
 cat ../gnupg/private-keys-v1.d/* > agent.sec

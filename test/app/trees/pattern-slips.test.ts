@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import {
+  excludedBy,
   type FilterRule,
   guardRules,
   LineReader,
@@ -106,8 +107,8 @@ test("a file that a pattern misses by a slip is refused, and a pattern that cann
 
 test("after a scan, every pattern without effect is named, except a plain name", (t) => {
   const directory = sourceOf(t);
-  const named = ["key ; c", "k{1..3}", "other/key", "key[1]", "鍵"];
-  const patterns = [...named, "private/key", "*.tmp", "/build/", "*.py[cod]", "[o]ther/key"];
+  const named = ["key ; c", "k{1..3}", "other/key", "key[old]", "/other", "other/*", "other/*[.]c"];
+  const patterns = [...named, "private/key", "*.tmp", "鍵", "build/", "*.py[cod]", "[o]ther/key"];
   writeFileSync(join(directory, ".smaltiignore"), patterns.join("\n"));
   for (const usesIgnores of [false, true]) {
     const warnings: string[] = [];
@@ -123,6 +124,10 @@ test("after a scan, every pattern without effect is named, except a plain name",
       named,
     );
   }
+});
+
+test("any letter in brackets still matches itself", () => {
+  assert.ok(excludedBy([{ action: "exclude", pattern: "[ч]ерновики" }])("черновики", true));
 });
 
 test("a slip in an include rule deletes nothing", (t) => {

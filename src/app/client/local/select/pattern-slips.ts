@@ -35,11 +35,12 @@ const slips: readonly (readonly [slip: RegExp, replacement: string])[] = [
 ];
 
 /** One letter in brackets marks a pattern as deliberate, and does not change what it matches. */
-const isDeliberate = (pattern: string): boolean => /^[^#]*\[\D\]/u.test(pattern);
+const isDeliberate = (pattern: string): boolean => /^[^#]*\[\p{L}\]/u.test(pattern);
 
 /** No list of slips is complete. So only a plain name, such as `*.tmp`, may match nothing without a warning. */
 export function mustMatch(pattern: string): boolean {
-  return !/^(\*\*)?\/?[\w.*?+@~-]+(\[[a-z]+\])?(\/\**)?$/.test(pattern) && !isDeliberate(pattern);
+  const isPlain = /^(\*\*\/)?(?!\$)[\p{L}\w.*?+@~#$-]+\/?$|^\*\.\w*\[[\w-]+\]$/u.test(pattern);
+  return !isPlain && !isDeliberate(pattern);
 }
 
 /** Returns what else a pattern may have been meant to say. It depends on no file, so it is the same in every run. */

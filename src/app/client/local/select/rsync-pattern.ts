@@ -35,7 +35,9 @@ const literal = (byte: string): string => `\\x${byte.charCodeAt(0).toString(16).
 /** Compiles a pattern. Throws USAGE for a malformed one, which would silently match nothing. */
 export function compileRsyncPattern(pattern: string): PathTest {
   const isForDirectories = pattern.length > 1 && pattern.endsWith("/");
-  const body = bytesOf(isForDirectories ? pattern.slice(0, -1) : pattern);
+  // rsync would match one byte of such a letter, and so nothing.
+  const text = pattern.replace(/(?<!\\)\[((?![a-zA-Z])\p{L})\]/gu, "$1");
+  const body = bytesOf(isForDirectories ? text.slice(0, -1) : text);
   const pieces = piecesOf(body, pattern);
   // `dir/***` matches the directory itself too.
   const directoryEnd = body.endsWith("***") ? "/" : "";
