@@ -72,7 +72,7 @@ export const clientMutants = [
   },
   {
     file: "app/client/local/select/selection.js",
-    find: "guard(path);",
+    find: "filter.refuseSlip(path);",
     put: "",
     says: "a client: a slip in --exclude publishes the file",
     test: "app/trees/pattern-slips",

@@ -120,8 +120,7 @@ function parseSource(kindText: string, address: string): SourceSpec {
 async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
   checkTree(tree);
   const { every, observers, metricsFile: path } = flags;
-  if (spec.kind === "git" && currentBandwidth().inbound.bytesPerSecond > 0)
-    printStderr("smalti: git has no rate limit, so --bwlimit limits only the upload");
+  if (spec.kind === "git") warnOfGitLimits(flags);
   if (observers !== undefined && spec.login !== undefined)
     throw new ConfigError(
       "USAGE",
@@ -138,6 +137,15 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
     await run().catch((error: unknown) => printStderr(`smalti: ${messageOf(error)}`));
     for (const ms of splitDelay(every * 1000)) await sleep(ms);
   }
+}
+
+function warnOfGitLimits(flags: ImportFlags): void {
+  if (currentBandwidth().inbound.bytesPerSecond > 0)
+    printStderr("smalti: git has no rate limit, so --bwlimit limits only the upload");
+  if (flags.filter !== undefined)
+    printStderr(
+      "warning: patterns have no effect on the files of commits: every clone gets the whole history",
+    );
 }
 
 /** Longest delay that `setTimeout` supports, milliseconds. A longer one fires at once. */
@@ -187,6 +195,7 @@ async function importOnce(
         ...options,
         delete: !isKeeping,
         isThirdParty: spec.kind !== "dir",
+        sourcePath: URL.canParse(spec.url) ? new URL(spec.url).pathname : undefined,
         timeoutS: flags.timeout,
         omissions,
         importer,

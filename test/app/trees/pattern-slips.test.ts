@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import {
+  checkedFilter,
   excludedBy,
   type FilterRule,
-  guardRules,
   LineReader,
   Selection,
   textLines,
@@ -131,7 +131,7 @@ test("any letter in brackets still matches itself", () => {
 });
 
 test("a slip in an include rule deletes nothing", (t) => {
-  const guard = guardRules(
+  const { refuseSlip: guard } = checkedFilter(
     [
       { action: "include", pattern: "{a,b}" },
       { action: "exclude", pattern: "*" },

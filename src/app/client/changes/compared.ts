@@ -28,6 +28,8 @@ export interface LocalFlags {
   readonly source?: UpdateSource;
   /** For an import: whether the directory is a copy of another archive, which is mirrored as it is. */
   readonly isThirdParty?: boolean;
+  /** The path of an imported directory at its source. */
+  readonly sourcePath?: string | undefined;
   readonly checksum?: boolean;
   /** Whether a path that a tree cannot store is an error instead of a warning. */
   readonly strict?: boolean;

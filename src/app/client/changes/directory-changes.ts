@@ -35,6 +35,7 @@ export async function compareDirectory(
   const root = await resolveDirectory(name);
   const selection = new Selection(root, {
     name,
+    counterpart: options.sourcePath,
     rules: options.filter,
     onWarning: remote.onSlip,
     usesIgnores: options.isThirdParty !== true,
@@ -161,8 +162,8 @@ async function compareAll(
     omissions.report(name, isStrict);
     const treeRoot = await fetchRoot();
     await pushAll(compareIndex(treeRoot, { client, current, previous }), options.into);
-    // An import has applied the filter at its source.
-    if (options.importer === undefined) selection.warnOfUnmatched();
+    // A remote import has applied the filter at its source.
+    if (options.isThirdParty !== true) selection.warnOfUnmatched();
     const entryAt = current.finder();
     return {
       localFiles,

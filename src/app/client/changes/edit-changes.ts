@@ -5,13 +5,8 @@ import { CodedError } from "../../../core/base/index.ts";
 import type { Entry } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
-import {
-  directoriesAbove,
-  excludedBy,
-  guardRules,
-  refuseExcludedFile,
-  type SlipGuard,
-} from "../local/index.ts";
+import type { CheckedFilter } from "../local/index.ts";
+import { checkedFilter, directoriesAbove, refuseExcludedFile } from "../local/index.ts";
 import {
   asDirectory,
   compareDestination,
@@ -20,7 +15,7 @@ import {
   joinTreePath,
 } from "../publish/index.ts";
 import { AbsentError, type MirrorClient } from "../verify/index.ts";
-import { type Compare, type CompareOptions, pushAll, type Remote, type Sink } from "./compared.ts";
+import { type Compare, pushAll, type Remote, type Sink } from "./compared.ts";
 import { requireState } from "./listed-changes.ts";
 import type { TreeAddress } from "./tree-address.ts";
 
@@ -71,33 +66,27 @@ export function compareCopy(
         ));
     const { path } = destination;
     const prefix = path === "" ? "" : `${path}/`;
-    const guards = [from, to].map((one) =>
-      guardRules(options.filter, {
-        directory: `/${one.tree}/${one.path}`,
-        onWarning: remote.onSlip,
-      }),
-    );
+    const filter = checkedFilter(options.filter, {
+      directory: `/${from.tree}/${from.path}`,
+      counterpart: `/${to.tree}/${to.path}`,
+      onWarning: remote.onSlip,
+    });
     await pushAll(
       compareDestination(client, destination, entry),
-      selecting(prefix, guards, options),
+      selecting(prefix, filter, options.into),
     );
+    filter.warnOfUnmatched();
     return { path: isDirectory ? prefix : path, treeRoot: asDirectory(destination).root };
   };
 }
 
 /** Drops the differences that the filter excludes. Its patterns are relative to `prefix`. */
-function selecting(
-  prefix: string,
-  guards: readonly SlipGuard[],
-  { filter, into }: CompareOptions,
-): Sink {
-  const excludes = excludedBy(filter);
+function selecting(prefix: string, { excludes, refuseSlip }: CheckedFilter, into: Sink): Sink {
   return {
     push: (difference) => {
       const { path, isReplaced } = difference;
       const isExcluded = path.startsWith(prefix) && excludes(path.slice(prefix.length), false);
-      if (!isExcluded && path.startsWith(prefix))
-        for (const guard of guards) guard(path.slice(prefix.length));
+      if (!isExcluded && path.startsWith(prefix)) refuseSlip(path.slice(prefix.length));
       // A path may be too long or too deep in its new place.
       if (!isExcluded) into.push({ ...difference, path: joinTreePath(path, "") });
       else if (isReplaced)

@@ -1,6 +1,6 @@
 import { basename, dirname } from "node:path";
 import { ConfigError } from "../../shared/genesis/index.ts";
-import { guardRules, refuseExcludedFile, resolveFile, scanFile } from "../local/index.ts";
+import { checkedFilter, refuseExcludedFile, resolveFile, scanFile } from "../local/index.ts";
 import { compareDestination, findFileDestination } from "../publish/index.ts";
 import { type Compared, type CompareOptions, pushAll, type Remote } from "./compared.ts";
 
@@ -13,7 +13,9 @@ export async function compareFile(
   if (options.filesFrom !== undefined)
     throw new ConfigError("USAGE", `--files-from needs a directory, and ${name} is a file`);
   refuseExcludedFile(basename(name), options);
-  guardRules(options.filter, { directory: dirname(name), onWarning: onSlip })(basename(name));
+  checkedFilter(options.filter, { directory: dirname(name), onWarning: onSlip }).refuseSlip(
+    basename(name),
+  );
   const { file, leaf } = await scanFile(await resolveFile(name));
   if (leaf.kind === "file") options.lost?.offer(file, leaf);
   const destination = await findFileDestination(

@@ -7,15 +7,14 @@ import {
   type OwnedDestination,
   withDestination,
 } from "../directory/index.ts";
+import type { CheckedFilter } from "../local/index.ts";
 import {
+  checkedFilter,
   defaultMaxDelete,
-  excludedBy,
   type FilterRule,
   filesNeededToDelete,
-  guardRules,
   isWithin,
   refuseMassDeletion,
-  type SlipGuard,
   warnOnce,
 } from "../local/index.ts";
 import {
@@ -87,7 +86,7 @@ interface Run extends CopyGoal {
   readonly client: MirrorClient;
   readonly destination: OwnedDestination;
   readonly index: CopyIndex | undefined;
-  readonly refuseSlip: SlipGuard;
+  readonly rules: CheckedFilter;
   /** The state in which the last run left the copy, if that is known. */
   readonly last: CopyState | undefined;
 }
@@ -99,9 +98,13 @@ export async function updateCopy(
   options: CopyOptions,
 ): Promise<CopyResult> {
   const { filter = [], onWarning } = options;
-  const refuseSlip = guardRules(filter, { directory, onWarning: onWarning && warnOnce(onWarning) });
+  const rules = checkedFilter(filter, {
+    directory,
+    counterpart: `/${target}`,
+    onWarning: onWarning && warnOnce(onWarning),
+  });
   const deletesExcluded = options.deleteExcluded === true;
-  const excludes = filter.length === 0 ? undefined : excludedBy(filter);
+  const excludes = filter.length === 0 ? undefined : rules.excludes;
   const goal = {
     client,
     root,
@@ -129,7 +132,7 @@ export async function updateCopy(
     const { result, state } = await withDestination(directory, ownership, (destination) => {
       record?.save(undefined);
       const index = caches === undefined ? undefined : new CopyIndex(caches, directory);
-      const run = { ...goal, scratch: destination.scratch, destination, index, last, refuseSlip };
+      const run = { ...goal, scratch: destination.scratch, destination, index, last, rules };
       return planAndApply(run, options).finally(() => index?.close());
     });
     record?.save(lock && state);
@@ -226,11 +229,12 @@ async function planChanges(run: Run, options: CopyOptions): Promise<CopyPlan | u
 
 /** Deletes the extraneous files that cannot wait, and returns how to delete the others. Throws TOO_MANY_DELETIONS. */
 async function removeObstacles(
-  { client, refuseSlip, destination: { directory } }: Run,
+  { client, rules, destination: { directory } }: Run,
   { plan, trusted }: { readonly plan: CopyPlan; readonly trusted: CopyState | undefined },
   { maxDelete: share = defaultMaxDelete }: CopyOptions,
 ): Promise<() => void> {
-  for (const path of plan.extraneous) refuseSlip(path);
+  for (const path of plan.extraneous) rules.refuseSlip(path);
+  if (plan.extraneous.length > 0) rules.warnOfUnmatched();
   const deleted = plan.extraneous.length;
   const total =
     trusted === undefined

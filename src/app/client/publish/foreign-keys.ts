@@ -13,7 +13,7 @@ const textFormats: readonly { readonly kind: string; readonly pattern: RegExp }[
 ];
 
 /** Every text format contains one of these. */
-const markers = /PRIVATE KEY|untrusted comment:|AGE-SECRET|Private-Lines|private-key/;
+const markers = /PRIVATE KEY|RWRTY0Iy|RWQAAEIy|RWRCS|AGE-SECRET|Private-Lines|private-key/;
 
 /** Describes the private key that a file contains; `undefined` if it has none. */
 export function foreignKeyIn(bytes: Uint8Array): string | undefined {
@@ -24,7 +24,8 @@ export function foreignKeyIn(bytes: Uint8Array): string | undefined {
   if (!markers.test(raw)) return undefined;
   // JSON and environment files escape their line ends, and some encoders / and +.
   const text = raw.replace(/\\{1,4}[rn]/g, "\n").replace(/\\{1,4}(\/|u002[bf])/gi, "/");
-  const [, label] = armoured.exec(text) ?? [];
+  // The base64 alphabet in source code is no key.
+  const [, label] = armoured.exec(text.replaceAll("KLMNOPQRSTUVWXYZ", " ")) ?? [];
   if (label === undefined) return textFormats.find(({ pattern }) => pattern.test(text))?.kind;
   if (label.startsWith("PGP")) return "an OpenPGP private key";
   return label.startsWith("OPENSSH") ? "an OpenSSH private key" : "a PEM private key";

@@ -10,6 +10,8 @@ import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
 /** The directory to which patterns apply, and who hears of those that cannot match. */
 export interface SlipOptions {
   readonly directory: string;
+  /** Its path on the other side of a copy. */
+  readonly counterpart?: string | undefined;
   readonly onWarning?: ((message: string) => void) | undefined;
 }
 
@@ -109,21 +111,45 @@ export function slipError(path: string, rule: string, reading: string): CodedErr
   );
 }
 
-/** Warns of rules that cannot match, and returns the guard for the paths that are about to be sent or deleted. */
-export function guardRules(
-  given: readonly FilterRule[] | undefined,
+/** The rules of one command, with all their checks. */
+export interface CheckedFilter {
+  readonly excludes: PathTest;
+  /** Call it for each file before it is sent or deleted. */
+  readonly refuseSlip: SlipGuard;
+  /** Call it after the comparison, before anything is sent or deleted. `more` names other rules without effect. */
+  readonly warnOfUnmatched: (more?: readonly string[]) => void;
+}
+
+/** Compiles rules, and warns of those that cannot match. Throws USAGE. */
+export function checkedFilter(
+  rules: readonly FilterRule[] | undefined,
   options: SlipOptions,
-): SlipGuard {
-  const rules = given ?? [];
+): CheckedFilter {
+  const excludes = excludedBy(rules, (pattern) => unmatched.delete(pattern));
+  const unmatched: Set<string> = new Set(rules?.map(({ pattern }) => pattern).filter(mustMatch));
+  const warnOfUnmatched = (more: readonly string[] = []): void => {
+    const names = [...[...unmatched].map((pattern) => `"${pattern}"`), ...more];
+    if (names.length > 0)
+      options.onWarning?.(
+        `these patterns have no effect in ${options.directory}: ${names.join(", ")}; if one is right, put one of its letters in brackets, as in [a]`,
+      );
+  };
+  return { excludes, refuseSlip: guardRules(rules ?? [], options), warnOfUnmatched };
+}
+
+function guardRules(rules: readonly FilterRule[], options: SlipOptions): SlipGuard {
+  const bases = [options.directory, options.counterpart ?? []].flat();
   const excludes = excludedBy(rules);
   const tests = rules.flatMap(({ action, pattern }) => {
     warnIfFutile(pattern, options);
-    return [pattern, ...otherReadings(pattern, options.directory)].map((reading) => ({
-      action,
-      pattern,
-      reading,
-      matches: compileReading(reading),
-    }));
+    return [pattern, ...new Set(bases.flatMap((base) => otherReadings(pattern, base)))].map(
+      (reading) => ({
+        action,
+        pattern,
+        reading,
+        matches: compileReading(reading),
+      }),
+    );
   });
   if (tests.length === rules.length) return () => undefined;
   const test = inherited((path, isDirectory) => {

@@ -4,16 +4,17 @@ import { codeOf } from "../../../../core/base/index.ts";
 import { directoriesAbove } from "../directories-above.ts";
 import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
 import { isScratchName } from "../scratch-name.ts";
-import { excludedBy, type FilterRule, inherited } from "./filter-rules.ts";
+import { type FilterRule, inherited } from "./filter-rules.ts";
 import { IgnoreFiles, ignoreFileName } from "./ignore-files.ts";
-import { guardRules, mustMatch, type SlipGuard } from "./pattern-slips.ts";
+import type { SlipOptions } from "./pattern-slips.ts";
+import { checkedFilter, type SlipGuard } from "./pattern-slips.ts";
 import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
 
 /** Names that are left out unless an `include` rule spells them out. */
 const defaultNames: readonly string[] = [".git", "lost+found"];
 
 /** What to publish of a directory. By default: everything, with links as links. */
-interface SelectionOptions {
+interface SelectionOptions extends Pick<SlipOptions, "counterpart"> {
   /** The directory as the user wrote it. */
   readonly name?: string;
   readonly rules?: readonly FilterRule[] | undefined;
@@ -42,29 +43,23 @@ export class Selection {
   constructor(root: string, options: SelectionOptions = {}) {
     this.#root = root;
     this.#followsLinks = options.followsLinks === true;
-    const { name = root, rules, onWarning } = options;
-    const byRules = excludedBy(rules, (pattern) => unmatched.delete(pattern));
-    const unmatched: Set<string> = new Set(rules?.map(({ pattern }) => pattern).filter(mustMatch));
+    const { name = root, rules, counterpart, onWarning } = options;
+    const filter = checkedFilter(rules, { directory: name, counterpart, onWarning });
     const files = new IgnoreFiles(root, { name, onWarning });
     const lenient = new IgnoreFiles(root, { name, isLenient: true });
     const guardIgnores = inherited((path, isDirectory) => lenient.ignores(path, isDirectory));
-    const guard = guardRules(rules, { directory: name, onWarning });
-    this.warnOfUnmatched = () => {
-      const names = [...unmatched].map((pattern) => `"${pattern}"`);
-      for (const [rule, hasMatched] of files.matched) if (!hasMatched) names.push(rule);
-      if (names.length > 0)
-        onWarning?.(
-          `these patterns have no effect in ${name}: ${names.join(", ")}; if one is right, put one of its letters in brackets, as in [a]`,
-        );
-    };
+    this.warnOfUnmatched = () =>
+      filter.warnOfUnmatched(
+        [...files.matched].flatMap(([rule, hasMatched]) => (hasMatched ? [] : rule)),
+      );
     this.refuseSlip = (path) => {
-      guard(path);
+      filter.refuseSlip(path);
       if (files.hasOtherReadings && !this.excludes(path, false)) guardIgnores(path, false);
     };
     if (options.usesIgnores === true) warnOfOuterFiles(root, onWarning);
     const byIgnores = options.usesIgnores === true ? ignoredIn(files, options) : () => false;
     this.excludes = (path, isDirectory) =>
-      byRules(path, isDirectory) || byIgnores(path, isDirectory);
+      filter.excludes(path, isDirectory) || byIgnores(path, isDirectory);
   }
 
   /** Looks at an existing path. Returns `undefined` if it is left out. Throws LocalTreeError. */
