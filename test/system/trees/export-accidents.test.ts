@@ -149,6 +149,14 @@ describe("an export after accidents", () => {
     assert.deepEqual(filesOf("backup"), { a: "1" });
   });
 
+  test("the records of a run that failed are not trusted", async () => {
+    await publish("unsealed", { a: "1", b: "2" });
+    await assert.rejects(run("unsealed", { hook: "false" }), { code: "HOOK_FAILED" });
+    rmSync(at("www-unsealed/unsealed/a"));
+    await run("unsealed", { check: "none" });
+    assert.deepEqual(filesOf("unsealed"), { a: "1", b: "2" });
+  });
+
   test("a clock that is ahead ends no grace period, and a right one does", async () => {
     await publish("clock", { a: "1" });
     writeTexts(at("www-clock/clock"), { mine: "mine" });

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, defined, messageOf } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
+import { isOutOfSpace } from "../../../io/files/index.ts";
 import type { FileLock } from "../directory/index.ts";
 import { ExportError } from "../directory/index.ts";
 import { defaultMaxDelete } from "../local/index.ts";
@@ -76,7 +77,7 @@ export class Exporter {
 
   async once(): Promise<WebRootUpdate> {
     const update = await this.#update().catch(async (error: unknown) => {
-      if (this.#totals.deleted > 0 && transientCodes.test(codeOf(error))) await this.#announce();
+      if (transientCodes.test(codeOf(error)) || isOutOfSpace(error)) await this.#announce();
       throw error;
     });
     await this.#announce();

@@ -34,12 +34,15 @@ export function hasSpace(directory: string): boolean {
 export class Records {
   readonly ledger: Ledger;
   readonly id: string;
+  /** Whether the last run ended well, and nothing has touched or copied the ledger since. */
+  readonly wasSealed: boolean;
   readonly #path: string;
   readonly #ownDirectory: string;
   #isCounted = false;
   #announced: string | undefined;
 
-  private constructor(path: string, ledger: Ledger, ownDirectory: string) {
+  private constructor(path: string, ledger: Ledger, ownDirectory: string, wasSealed = false) {
+    this.wasSealed = wasSealed;
     this.#ownDirectory = ownDirectory;
     this.#path = path;
     this.ledger = ledger;
@@ -58,14 +61,18 @@ export class Records {
   ): Promise<Records> {
     const path = join(directory, "ledger.v1");
     const count = readCounter(ownDirectory);
-    if (readCounter(path) >= count && isWhole(path)) {
+    const wasSealed =
+      readIfPresent(join(path, "seal")) === stampOf(path) && readCounter(path) === count;
+    removeFile(join(path, "seal"));
+    if (wasSealed || (readCounter(path) >= count && isWhole(path))) {
       const ledger = new Ledger(path);
-      if (ledger.get("id") === id) return new Records(path, ledger, ownDirectory);
+      if (ledger.get("id") === id) return new Records(path, ledger, ownDirectory, wasSealed);
       await ledger.close();
     }
     rmSync(path, { recursive: true, force: true });
     mkdirSync(path);
     renewLockFile(path);
+    if (Number.isNaN(count)) writeCounter(ownDirectory, 0);
     writeCounter(path, count || 0);
     return new Records(path, new Ledger(path), ownDirectory);
   }
@@ -110,9 +117,6 @@ export class Records {
 
 function isWhole(path: string): boolean {
   if (!lstatIfPresent(join(path, "data.mdb"))?.size) return false;
-  const seal = readIfPresent(join(path, "seal"));
-  removeFile(join(path, "seal"));
-  if (seal === stampOf(path)) return true;
   renewLockFile(path);
   const program = fileURLToPath(new URL("./check-ledger.js", import.meta.url));
   return spawnSync(process.execPath, [program, path], { cwd: path, stdio: "ignore" }).status === 0;

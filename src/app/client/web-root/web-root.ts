@@ -285,7 +285,7 @@ export class WebRoot {
     head: VerifiedHead,
     heads: readonly VerifiedHead[],
   ): Promise<number> {
-    const { client, check } = this.#options;
+    const { client, check, records } = this.#options;
     const {
       name,
       ledger: { state },
@@ -308,7 +308,8 @@ export class WebRoot {
         listsAll: checksum,
       });
     if (!isFirst) return 0;
-    if (check !== "none" || !state.isComplete || !state.isScanned) await this.#scan(tree, checksum);
+    if (check !== "none" || !records.wasSealed || !state.isComplete || !state.isScanned)
+      await this.#scan(tree, checksum);
     this.#visited.set(name, "checked");
     return this.#applyNotices(tree);
   }
