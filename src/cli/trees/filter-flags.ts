@@ -1,6 +1,7 @@
 // The options that leave paths out. They mean what they mean to rsync.
 
-import { closeSync, openSync, readSync } from "node:fs";
+import { closeSync, existsSync, openSync, readSync } from "node:fs";
+import { dirname } from "node:path";
 import { type Command, Option } from "commander";
 import { excludedBy, type FilterRule, textLines, warnOnce } from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
@@ -50,6 +51,7 @@ export function withFilter(command: Command): Command {
       "--exclude-from <file>",
       "read patterns from this file, one per line; - for standard input",
     )
+    .hook("preAction", refuseExpandedGlob)
     .on("option:exclude", (pattern: string) => addFlag(pattern, "exclude"))
     .on("option:include", (pattern: string) => addFlag(pattern, "include"))
     .on("option:exclude-from", (file: string) => {
@@ -59,6 +61,21 @@ export function withFilter(command: Command): Command {
         "exclude",
       );
     });
+}
+
+/** If a shell expands a pattern to two names, the second one would become the optional last argument. */
+function refuseExpandedGlob({ args, registeredArguments, parent }: Command): void {
+  if (args.length < 2 || registeredArguments[args.length - 1]?.required !== false) return;
+  const last = args.at(-1) ?? "";
+  const typed = parent?.args ?? [];
+  const [flag, pattern = ""] = typed.slice(typed.lastIndexOf(last) - 2);
+  const areSiblings =
+    pattern < last && dirname(pattern) === dirname(last) && [pattern, last].every(existsSync);
+  if (flag === "--exclude" && areSiblings)
+    throw new ConfigError(
+      "USAGE",
+      `the shell may have expanded a pattern to ${pattern} ${last}; quote it, or write --exclude=PATTERN`,
+    );
 }
 
 /** Adds the options that select what is published of a local directory. */

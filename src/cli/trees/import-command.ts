@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { unescape as decodePercent } from "node:querystring";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { Omissions } from "../../app/client/changes/index.ts";
@@ -195,7 +196,7 @@ async function importOnce(
         ...options,
         delete: !isKeeping,
         isThirdParty: spec.kind !== "dir",
-        sourcePath: URL.canParse(spec.url) ? new URL(spec.url).pathname : undefined,
+        sourcePath: URL.canParse(spec.url) ? decodePercent(new URL(spec.url).pathname) : undefined,
         timeoutS: flags.timeout,
         omissions,
         importer,

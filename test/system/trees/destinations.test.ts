@@ -101,6 +101,15 @@ describe("the destination of a download", () => {
       2,
       /does not match/,
     );
+    const overwriting = ["get", "app/app.tgz", at("kept"), "--exclude"];
+    writeTexts(at("kept"), { notes: "mine" });
+    await failureOf(net().run(...overwriting, "kept/notes"), 2, /does not match/);
+    assert.deepEqual(readTexts(at("kept")), { notes: "mine" });
+    await failureOf(
+      net().run("get", "app", "--delete", "--exclude", at("disk"), at("home")),
+      2,
+      /expanded/,
+    );
     assert.deepEqual(readTexts(at("home")), home);
   });
 

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { lstatIfPresent } from "../directory/index.ts";
+import { type LocalDirectory, lstatIfPresent } from "../directory/index.ts";
 import { directoriesAbove, LocalPaths } from "../local/index.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { itemOf } from "./listing.ts";
@@ -61,5 +61,16 @@ function statusOf(path: string): string | undefined {
   } catch {
     // The other spelling may be too long, or lead through a file.
     return undefined;
+  }
+}
+
+/** Yields the local files that a plan may overwrite. */
+export function* replacedFiles(plan: CopyPlan, directory: LocalDirectory): Generator<string> {
+  for (const step of plan.steps) {
+    if (!("part" in step)) continue;
+    const [prefix, , , rows] = step.part;
+    for (const { name, entry, stamp } of rows.map((row) => itemOf(row)))
+      if (entry.kind !== "directory" && stamp === undefined && directory.stat(prefix + name))
+        yield prefix + name;
   }
 }

@@ -34,7 +34,7 @@ import {
 } from "./copy-plan.ts";
 import { CopyRecord, type CopyState } from "./copy-record.ts";
 import { type ExportResult, refuseCollisions } from "./export-tree.ts";
-import { findObstacles } from "./obstacles.ts";
+import { findObstacles, replacedFiles } from "./obstacles.ts";
 
 /** How a local copy is checked and changed. */
 export interface CopyOptions {
@@ -97,11 +97,11 @@ export async function updateCopy(
   directory: string,
   options: CopyOptions,
 ): Promise<CopyResult> {
-  const { filter = [], onWarning } = options;
+  const { filter = [], onWarning = (message) => process.emitWarning(message) } = options;
   const rules = checkedFilter(filter, {
     directory,
     counterpart: `/${target}`,
-    onWarning: onWarning && warnOnce(onWarning),
+    onWarning: warnOnce(onWarning),
   });
   const deletesExcluded = options.deleteExcluded === true;
   const excludes = filter.length === 0 ? undefined : rules.excludes;
@@ -161,6 +161,7 @@ async function planAndApply(
     const distinguishesNames = destination.distinguishesNames();
     if (!distinguishesNames) refuseCollisions(plan.collisions);
     options.signal?.throwIfAborted();
+    checkFilter(run, plan, options);
     const deleteRest =
       options.delete === true ? await removeObstacles(run, { plan, trusted }, options) : undefined;
     const index = changes ? undefined : run.index;
@@ -227,14 +228,31 @@ async function planChanges(run: Run, options: CopyOptions): Promise<CopyPlan | u
   }
 }
 
+/** Checks the filter against every local file that would be lost. Throws USAGE. */
+function checkFilter(
+  { rules, excludes, destination }: Run,
+  plan: CopyPlan,
+  options: CopyOptions,
+): void {
+  if (excludes === undefined) return;
+  let isAnyLost = false;
+  for (const paths of [
+    replacedFiles(plan, destination.directory),
+    options.delete ? plan.extraneous : [],
+  ])
+    for (const path of paths) {
+      rules.refuseSlip(path);
+      isAnyLost = true;
+    }
+  if (isAnyLost) rules.warnOfUnmatched();
+}
+
 /** Deletes the extraneous files that cannot wait, and returns how to delete the others. Throws TOO_MANY_DELETIONS. */
 async function removeObstacles(
-  { client, rules, destination: { directory } }: Run,
+  { client, destination: { directory } }: Run,
   { plan, trusted }: { readonly plan: CopyPlan; readonly trusted: CopyState | undefined },
   { maxDelete: share = defaultMaxDelete }: CopyOptions,
 ): Promise<() => void> {
-  for (const path of plan.extraneous) rules.refuseSlip(path);
-  if (plan.extraneous.length > 0) rules.warnOfUnmatched();
   const deleted = plan.extraneous.length;
   const total =
     trusted === undefined

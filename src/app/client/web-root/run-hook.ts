@@ -29,6 +29,6 @@ export async function runHook(
   if (code !== 0)
     throw new CodedError(
       "HOOK_FAILED",
-      `the directory is up to date, but the hook ended with ${signal ?? `exit code ${code}`}; it runs again at the next attempt`,
+      `the hook ended with ${signal ?? `exit code ${code}`}; it runs again at the next attempt`,
     );
 }

@@ -127,11 +127,17 @@ export function checkedFilter(
 ): CheckedFilter {
   const excludes = excludedBy(rules, (pattern) => unmatched.delete(pattern));
   const unmatched: Set<string> = new Set(rules?.map(({ pattern }) => pattern).filter(mustMatch));
+  const last = rules?.findLastIndex(({ action }) => action === "exclude") ?? 0;
+  for (const { pattern } of rules?.slice(last + 1) ?? [])
+    if (!/\.git|lost\+found/.test(pattern) && !isDeliberate(pattern))
+      options.onWarning?.(
+        `--include "${pattern}" has no effect, because no --exclude follows it; to leave out the rest, add: --exclude '*'`,
+      );
   const warnOfUnmatched = (more: readonly string[] = []): void => {
     const names = [...[...unmatched].map((pattern) => `"${pattern}"`), ...more];
     if (names.length > 0)
       options.onWarning?.(
-        `these patterns have no effect in ${options.directory}: ${names.join(", ")}; if one is right, put one of its letters in brackets, as in [a]`,
+        `these patterns match no path that was compared in ${options.directory}: ${names.join(", ")}; if one is right, put one of its letters in brackets, as in [a]`,
       );
   };
   return { excludes, refuseSlip: guardRules(rules ?? [], options), warnOfUnmatched };
