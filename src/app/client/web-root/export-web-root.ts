@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, opendirSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
@@ -6,7 +6,7 @@ import { tryLock } from "../../../io/files/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import { metadataNames } from "../../shared/static-layout/index.ts";
 import type { FileLock } from "../directory/index.ts";
-import { LocalDirectory, lstatIfPresent, tryLockFile } from "../directory/index.ts";
+import { LocalDirectory, tryLockFile } from "../directory/index.ts";
 import { type LinkedMirror, openLinkView } from "../links/index.ts";
 import { isWithin, realPath } from "../local/index.ts";
 import { parseDelayedTarget, type VerifiedView } from "../view/index.ts";
@@ -170,13 +170,6 @@ async function exportWhereSpaceIs(locked: LockedExport): Promise<WebRootUpdate> 
 
 async function exportWithRecords(locked: LockedExport): Promise<WebRootUpdate> {
   const { directory, stateDirectory, ownership } = locked;
-  // A hook would delete the files of a wiped tree downstream.
-  if (
-    ownership.claim?.trees.some(
-      (tree) => locked.trees?.includes(tree) !== false && isWiped(join(directory, tree)),
-    )
-  )
-    await ownership.save({ wasComplete: false });
   const records = await Records.open(
     stateDirectory,
     join(directory, ownDirectoryName),
@@ -190,15 +183,5 @@ async function exportWithRecords(locked: LockedExport): Promise<WebRootUpdate> {
     return update;
   } finally {
     await records.close({ isSound });
-  }
-}
-
-function isWiped(path: string): boolean {
-  if (lstatIfPresent(path)?.isDirectory() !== true) return true;
-  const directory = opendirSync(path);
-  try {
-    return directory.readSync() === null;
-  } finally {
-    directory.closeSync();
   }
 }

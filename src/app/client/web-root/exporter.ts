@@ -76,12 +76,16 @@ export class Exporter {
   }
 
   async once(): Promise<WebRootUpdate> {
-    const update = await this.#update().catch(async (error: unknown) => {
-      if (transientCodes.test(codeOf(error)) || isOutOfSpace(error)) await this.#announce();
+    let update: WebRootUpdate;
+    try {
+      update = await this.#update();
+      this.#throwIfStalled();
+    } catch (error) {
+      if (transientCodes.test(codeOf(error)) || isOutOfSpace(error))
+        await this.#announce().catch((second) => this.#options.onWarning?.(messageOf(second)));
       throw error;
-    });
+    }
     await this.#announce();
-    this.#throwIfStalled();
     return update;
   }
 
@@ -233,9 +237,8 @@ export class Exporter {
 
   /** Runs the hook, unless it has succeeded for the directory as it is now. */
   async #announce(): Promise<void> {
-    const { hook, directory, ownership, records, signal } = this.#options;
-    // A hook that copies an incomplete first export would delete files downstream.
-    if (hook === undefined || this.#written === undefined || !ownership.claim?.wasComplete) return;
+    const { hook, directory, records, signal } = this.#options;
+    if (hook === undefined || this.#written === undefined || !this.#root.mayBeCopied) return;
     const { height, logSize, leaseS } = this.#written;
     const state = `${logSize} ${leaseS}`;
     if (records.announced === state) return;

@@ -43,6 +43,8 @@ export interface TreeState {
   readonly notices?: Digest | undefined;
   /** Whether the records have ever been compared with the directory. */
   readonly isScanned?: boolean;
+  /** Whether the directory may have lost files that downstream copies still have. */
+  readonly isDepleted?: boolean;
   /** Whether the last update ran to its end. */
   readonly isComplete: boolean;
 }

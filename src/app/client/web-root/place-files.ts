@@ -163,6 +163,10 @@ function place(placement: Placement, path: string): void {
 /** New content gets a later second than the file that it replaces, or rsync and `If-Modified-Since` would miss it. */
 function earliestTime(tree: ExportedTree, record: PathRecord, content: string): number {
   const { stored } = record;
-  if (!stored?.timeS || stored.content === content || !isIntact(tree, record)) return 0;
+  if (stored === undefined || stored.content === content) return 0;
+  if (!stored.timeS || !isIntact(tree, record)) {
+    const foundS = Math.floor((tree.directory.stat(record.path)?.mtimeMs ?? 0) / 1000);
+    return foundS === record.wanted?.timeS ? foundS + 1 : 0;
+  }
   return (tree.ledger.sharedTime(stored.content) ?? 0) + 1;
 }

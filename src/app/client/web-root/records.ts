@@ -34,15 +34,12 @@ export function hasSpace(directory: string): boolean {
 export class Records {
   readonly ledger: Ledger;
   readonly id: string;
-  /** Whether the last run ended well, and nothing has touched or copied the ledger since. */
-  readonly wasSealed: boolean;
   readonly #path: string;
   readonly #ownDirectory: string;
   #isCounted = false;
   #announced: string | undefined;
 
-  private constructor(path: string, ledger: Ledger, ownDirectory: string, wasSealed = false) {
-    this.wasSealed = wasSealed;
+  private constructor(path: string, ledger: Ledger, ownDirectory: string) {
     this.#ownDirectory = ownDirectory;
     this.#path = path;
     this.ledger = ledger;
@@ -66,7 +63,8 @@ export class Records {
     removeFile(join(path, "seal"));
     if (wasSealed || (readCounter(path) >= count && isWhole(path))) {
       const ledger = new Ledger(path);
-      if (ledger.get("id") === id) return new Records(path, ledger, ownDirectory, wasSealed);
+      if (!wasSealed) requireScans(ledger);
+      if (ledger.get("id") === id) return new Records(path, ledger, ownDirectory);
       await ledger.close();
     }
     rmSync(path, { recursive: true, force: true });
@@ -113,6 +111,11 @@ export class Records {
       // The next run checks the ledger.
     }
   }
+}
+
+/** The last run failed, or the ledger is a copy. Each tree must be scanned before it is trusted again. */
+function requireScans(ledger: Ledger): void {
+  for (const name of ledger.trees) ledger.tree(name).update({ isComplete: false });
 }
 
 function isWhole(path: string): boolean {

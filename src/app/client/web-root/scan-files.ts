@@ -70,6 +70,8 @@ async function readFiles(tree: ExportedTree, paths: readonly string[]): Promise<
   const found: Pick<PathRecord, "path" | "stored">[] = [];
   await setImmediate();
   for (const path of paths) found.push({ path, stored: await readStored(tree, path) });
+  if (found.some(({ path, stored }) => !stored && tree.ledger.get(path)?.wanted))
+    tree.ledger.update({ isComplete: false, isDepleted: true });
   tree.ledger.transact(found, ({ path, stored }) => {
     const before = tree.ledger.get(path);
     const isUnchanged =

@@ -78,12 +78,24 @@ export class WebRoot {
   constructor(options: WebRootOptions) {
     this.#options = options;
     this.#ledger = options.records.ledger;
+    const recorded = new Set(this.#ledger.trees);
+    for (const name of this.trees)
+      if (!recorded.has(name)) this.#ledger.tree(name).update({ isDepleted: true });
     this.#ownDirectory = join(options.directory, ownDirectoryName);
   }
 
   /** The trees whose directories belong to the export. */
   get trees(): readonly string[] {
     return this.#options.ownership.claim?.trees ?? this.#ledger.trees;
+  }
+
+  /** Whether a hook can copy the directory without deleting files of a tree downstream. */
+  get mayBeCopied(): boolean {
+    const { ownership, trees = this.trees } = this.#options;
+    return (
+      ownership.claim?.wasComplete === true &&
+      !trees.some((name) => this.#ledger.tree(name).state.isDepleted)
+    );
   }
 
   /** `undefined` before the first update. */
@@ -200,7 +212,7 @@ export class WebRoot {
     staging.clear();
     const { isComplete, height } = tree.ledger.state;
     if (!isComplete || height !== head.height)
-      tree.ledger.update({ height: head.height, isComplete: true });
+      tree.ledger.update({ height: head.height, isComplete: true, isDepleted: false });
   }
 
   /** Starts and ends the grace periods in trees that are up to date. Returns the number of removed files. */
@@ -285,7 +297,7 @@ export class WebRoot {
     head: VerifiedHead,
     heads: readonly VerifiedHead[],
   ): Promise<number> {
-    const { client, check, records } = this.#options;
+    const { client, check } = this.#options;
     const {
       name,
       ledger: { state },
@@ -308,8 +320,7 @@ export class WebRoot {
         listsAll: checksum,
       });
     if (!isFirst) return 0;
-    if (check !== "none" || !records.wasSealed || !state.isComplete || !state.isScanned)
-      await this.#scan(tree, checksum);
+    if (check !== "none" || !state.isComplete || !state.isScanned) await this.#scan(tree, checksum);
     this.#visited.set(name, "checked");
     return this.#applyNotices(tree);
   }
