@@ -1,7 +1,6 @@
 // The options that leave paths out. They mean what they mean to rsync.
 
 import { closeSync, existsSync, openSync, readSync } from "node:fs";
-import { dirname } from "node:path";
 import { type Command, Option } from "commander";
 import { excludedBy, type FilterRule, textLines, warnOnce } from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
@@ -69,9 +68,7 @@ function refuseExpandedGlob({ args, registeredArguments, parent }: Command): voi
   const last = args.at(-1) ?? "";
   const typed = parent?.args ?? [];
   const [flag, pattern = ""] = typed.slice(typed.lastIndexOf(last) - 2);
-  const areSiblings =
-    pattern < last && dirname(pattern) === dirname(last) && [pattern, last].every(existsSync);
-  if (flag === "--exclude" && areSiblings)
+  if (flag === "--exclude" && [pattern, last].every(existsSync))
     throw new ConfigError(
       "USAGE",
       `the shell may have expanded a pattern to ${pattern} ${last}; quote it, or write --exclude=PATTERN`,

@@ -1,7 +1,8 @@
 // rsync and git ignore a pattern that matches nothing. Here that would publish a secret for good. A pattern keeps its
 // meaning, but if it misses a file that it was probably meant for, the command refuses to touch that file.
 
-import { resolve } from "node:path";
+import { relative, resolve } from "node:path";
+import { unescape as decodePercent } from "node:querystring";
 import { BoundedSet, CodedError } from "../../../../core/base/index.ts";
 import { realPath } from "../real-path.ts";
 import { excludedBy, type FilterRule, inherited } from "./filter-rules.ts";
@@ -50,7 +51,7 @@ export function otherReadings(pattern: string, directory: string): readonly stri
   if (pattern.length > patternLengthMax || isDeliberate(pattern)) return [];
   // A shell keeps the links by which it reached its working directory.
   const bases = [
-    resolve(process.env["PWD"] ?? "", directory),
+    resolve(process.env["PWD"] ?? "", relative(".", directory)),
     resolve(directory),
     realPath(directory),
   ];
@@ -59,6 +60,7 @@ export function otherReadings(pattern: string, directory: string): readonly stri
     if (readings.size > readingsMax) break;
     const next = [
       ...slips.map(([slip, replacement]) => text.replace(slip, replacement)),
+      decodePercent(text),
       ...alternativesIn(text),
       ...bases.flatMap((base) => withoutBase(text, base)),
       ...(text.includes("[") ? [] : [text.normalize("NFC"), text.normalize("NFD")]),
