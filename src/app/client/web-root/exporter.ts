@@ -211,6 +211,8 @@ export class Exporter {
     const [error] = this.#stalled.values();
     if (error === undefined) return;
     this.#options.onWarning?.(`not up to date: ${[...this.#stalled.keys()].join(", ")}`);
+    if (this.#options.hook !== undefined && !this.#root.mayBeCopied)
+      this.#options.onWarning?.("the hook waits, since a copy of this directory could lack files");
     throw error;
   }
 

@@ -1,4 +1,4 @@
-import { lstatSync } from "node:fs";
+import { existsSync, lstatSync } from "node:fs";
 import { join } from "node:path";
 import type { Digest } from "../../../core/base/index.ts";
 import { isPlainTreeName, type Notice } from "../../../core/mirror/index.ts";
@@ -80,7 +80,8 @@ export class WebRoot {
     this.#ledger = options.records.ledger;
     const recorded = new Set(this.#ledger.trees);
     for (const name of this.trees)
-      if (!recorded.has(name)) this.#ledger.tree(name).update({ isDepleted: true });
+      if (!recorded.has(name) || !existsSync(join(options.directory, name)))
+        this.#ledger.tree(name).update({ isComplete: false, isDepleted: true });
     this.#ownDirectory = join(options.directory, ownDirectoryName);
   }
 
