@@ -67,11 +67,11 @@ function refuseExpandedGlob({ args, registeredArguments, parent }: Command): voi
   if (args.length < 2 || registeredArguments[args.length - 1]?.required !== false) return;
   const last = args.at(-1) ?? "";
   const typed = parent?.args ?? [];
-  const [flag, pattern = ""] = typed.slice(typed.lastIndexOf(last) - 2);
-  if (flag === "--exclude" && [pattern, last].every(existsSync))
+  const [flag = "", pattern = ""] = typed.slice(typed.lastIndexOf(last) - 2);
+  if (/^--(in|ex)clude(-from)?$/.test(flag) && [pattern, last].every(existsSync))
     throw new ConfigError(
       "USAGE",
-      `the shell may have expanded a pattern to ${pattern} ${last}; quote it, or write --exclude=PATTERN`,
+      `the shell may have expanded a pattern to ${pattern} ${last}; quote it, or write ${flag}=VALUE`,
     );
 }
 

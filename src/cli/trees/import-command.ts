@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { Omissions } from "../../app/client/changes/index.ts";
 import { fetchAndPublish } from "../../app/client/import-run/index.ts";
-import { excludedBy } from "../../app/client/local/index.ts";
+import { excludedBy, forRsync } from "../../app/client/local/index.ts";
 import { checkTree } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { currentBandwidth } from "../../app/shared/http/index.ts";
@@ -168,7 +168,8 @@ async function importOnce(
   const from = await witnessedSource(spec, flags);
   const staging = stagingDirectory(spec, tree, flags.cache);
   const { keep: isKeeping = false, ...options } = flags;
-  const filter = { rules: flags.filter ?? [], excludes: excludedBy(flags.filter) };
+  const rules = (flags.filter ?? []).map((rule) => ({ ...rule, pattern: forRsync(rule.pattern) }));
+  const filter = { rules, excludes: excludedBy(flags.filter) };
   let omissions = new Omissions(printStderr);
   await fetchAndPublish({
     source,

@@ -32,6 +32,7 @@ export { IgnoreFiles, ignoreFileName } from "./select/ignore-files.ts";
 export type { CheckedFilter } from "./select/pattern-slips.ts";
 export { checkedFilter, type SlipGuard, warnIfFutile, warnOnce } from "./select/pattern-slips.ts";
 export type { PathTest } from "./select/rsync-pattern.ts";
+export { forRsync } from "./select/rsync-pattern.ts";
 export { isDefaultName, Selection } from "./select/selection.ts";
 export { batchesOf, SortedSpool, Spool } from "./spool.ts";
 export { LineReader, textLines } from "./text-lines.ts";

@@ -32,11 +32,15 @@ const bytesOf = (text: string): string =>
   /^[ -~]*$/.test(text) ? text : Buffer.from(text).toString("latin1");
 const literal = (byte: string): string => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
 
+/** Removes the brackets around a letter of several bytes. They would match one byte of it, and so nothing. */
+export function forRsync(pattern: string): string {
+  return pattern.replace(/(?<!\\)\[((?![a-zA-Z])\p{L})\]/gu, "$1");
+}
+
 /** Compiles a pattern. Throws USAGE for a malformed one, which would silently match nothing. */
 export function compileRsyncPattern(pattern: string): PathTest {
   const isForDirectories = pattern.length > 1 && pattern.endsWith("/");
-  // rsync would match one byte of such a letter, and so nothing.
-  const text = pattern.replace(/(?<!\\)\[((?![a-zA-Z])\p{L})\]/gu, "$1");
+  const text = forRsync(pattern);
   const body = bytesOf(isForDirectories ? text.slice(0, -1) : text);
   const pieces = piecesOf(body, pattern);
   // `dir/***` matches the directory itself too.
