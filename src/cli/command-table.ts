@@ -241,8 +241,7 @@ export const commandTable: readonly CommandGroup[] = [
     commands: [
       {
         usage: "check",
-        description:
-          "check the network's health: a quorum serves the newest height, and no update is stuck",
+        description: "probe the network's health: what is wrong, and what to do",
         load: async () => (await import("./diagnostics/check-command.ts")).checkCommand,
       },
       {

@@ -10,13 +10,15 @@ import {
   ForkError,
   HopFile,
   type Lie,
+  LocalHostFiles,
   MarkFile,
   type MarkStore,
   MirrorClient,
+  requestQuorum,
   WritersClock,
 } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { extractCredentials } from "../../app/shared/http/index.ts";
+import { extractCredentials, ServerError } from "../../app/shared/http/index.ts";
 import { loadGenesis } from "../../app/shared/trust-files/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
@@ -181,7 +183,8 @@ export async function loadClientState(
 ): Promise<{ readonly trust: EpochTrust; readonly marks: MarkStore }> {
   const network = options.linked?.network ?? (await loadGenesis(genesisPath(options)));
   const hops = new HopFile(stateDirectory(options), network.group);
-  const store = { read: () => hops.read(), write: lenientHops(hops) };
+  const local = new LocalHostFiles(homeDirectory(options), network.group);
+  const store = { read: async () => local.extend(await hops.read()), write: lenientHops(hops) };
   const trust = await EpochTrust.restore({ network, verifier: new Ed25519Verifier() }, store);
   const marks = lenientMarks(new MarkFile(stateDirectory(options), network.group));
   const recorder = new MirrorClient({ trust, servers: [], marks });
@@ -220,15 +223,44 @@ export function usesWritersClock({ linked }: CommonOptions, { network }: Trust):
   return network.writers.every(({ http }) => servers.includes(http.replace(/\/+$/, "")));
 }
 
-/** Creates a client that reports rejected servers on standard error. */
+/** The servers to read from: by default also the host of the home directory, which may be the only one in reach. */
+async function readingServers(options: CommonOptions, trust: Trust): Promise<readonly string[]> {
+  const isChosen = (options.from ?? options.linked) !== undefined;
+  const local = isChosen
+    ? []
+    : await new LocalHostFiles(homeDirectory(options), trust.network.group).urls();
+  return [...new Set([...selectServers(options, trust), ...local])];
+}
+
+/** Advances to the newest epoch that a server proves, and asks its writers too. Returns whether any server responded. */
+export async function advanceTrust(trust: EpochTrust, options: CommonOptions): Promise<boolean> {
+  const asked = new Set<string>();
+  for (let hasResponse = false; ; ) {
+    const servers = await readingServers(options, trust);
+    if (servers.every((server) => asked.has(server))) return hasResponse;
+    for (const server of servers) asked.add(server);
+    // Any single server may be lagging or dishonest.
+    const responses = await requestQuorum(servers, (server, signal) =>
+      trust.advance(server, { timeoutMs: 3000, signal }).catch((error: unknown) => {
+        // The first release has no epochs.
+        if (!(error instanceof ServerError && error.code === "NOT_FOUND")) throw error;
+      }),
+    );
+    hasResponse ||= responses.length > 0;
+  }
+}
+
+/** Creates a client that reports rejected servers on standard error. `prepare` runs before the servers are chosen. */
 export async function openClient(
   options: CommonOptions,
+  prepare?: (trust: EpochTrust) => Promise<unknown>,
 ): Promise<{ readonly trust: EpochTrust; readonly client: MirrorClient }> {
   const { trust, marks } = await loadClientState(options);
   const onLie = ({ server, detail }: Lie): void =>
     printStderr(`smalti: rejected ${server}: ${detail}`);
   const { maxAge: maxAgeS = Number.POSITIVE_INFINITY } = options;
-  const servers = selectServers(options, trust);
+  await prepare?.(trust);
+  const servers = await readingServers(options, trust);
   const file = new ClockFile(stateDirectory(options), trust.network.group);
   const onWrong = (aheadMs: number): void =>
     printStderr(

@@ -41,6 +41,7 @@ import { type SignedChange, signChange, signProposed } from "../../core/mirror/i
 import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import {
+  advanceTrust,
   type CommonOptions,
   loadRoleKey,
   loadTrust,
@@ -121,15 +122,18 @@ export function requestEpochReport(server: string, signal: AbortSignal): Promise
 
 /**
  * Loads the genesis, and advances it to the newest epoch that a server proves: the writers of the genesis may all be
- * gone.
+ * gone. Throws NO_SERVER if none responds, unless the result `mayBeStale`.
  */
-export async function loadNewestTrust(options: CommonOptions): Promise<EpochTrust> {
+export async function loadNewestTrust(
+  options: CommonOptions,
+  { mayBeStale = false }: { readonly mayBeStale?: boolean } = {},
+): Promise<EpochTrust> {
   const trust = await loadTrust(options);
-  // Any single server may be lagging or dishonest.
-  await requestQuorum(selectServers(options, trust), (server, signal) =>
-    trust.advance(server, { timeoutMs: 3000, signal }),
+  if ((await advanceTrust(trust, options)) || mayBeStale) return trust;
+  throw new CodedError(
+    "NO_SERVER",
+    `no server responded (${selectServers(options, trust).join(", ")}), and epoch ${trust.network.epoch}, the newest known here, may have ended; name any running host with --from`,
   );
-  return trust;
 }
 
 /** Signs a change, submits it to consensus, and prints the outcome. */

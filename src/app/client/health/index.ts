@@ -7,6 +7,8 @@ export { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causalit
 export type { NetworkReport } from "./check-network.ts";
 export { checkNetwork } from "./check-network.ts";
 export { describeRefusedRelease } from "./lost-releases.ts";
+export type { ObservedHosts } from "./observe-hosts.ts";
+export { observeHosts } from "./observe-hosts.ts";
 export { overrides, ruleFault } from "./rule-faults.ts";
 export { findObstacle } from "./rule-survey.ts";
 export type { SecretFinding } from "./secret-findings.ts";
@@ -21,6 +23,7 @@ export {
 } from "./secret-findings.ts";
 export type { ReportSources } from "./secret-reports.ts";
 export { confirmedRow, fetchEmbargoReports, fetchKeyReports } from "./secret-reports.ts";
+export { stateFindings } from "./state-findings.ts";
 export { embargoProblems } from "./stuck-releases.ts";
 export { certifiedRules, unusableKeys } from "./unusable-keys.ts";
 export type { Explanation, Reason } from "./waiting.ts";

@@ -61,6 +61,7 @@ export {
   type MarkStore,
   StaleError,
 } from "./trust/high-water.ts";
+export { LocalHostFiles } from "./trust/local-host.ts";
 export { advanceByAll, fetchNewestBase, type ProvenBase, proveBase } from "./trust/newest-base.ts";
 export { fetchSkips } from "./trust/skips.ts";
 export { subtreeRoot, type Tile, tileWidth } from "./trust/tiles.ts";

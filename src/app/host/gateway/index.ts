@@ -12,7 +12,7 @@
 export { blobRoutes } from "./api/blob-routes.ts";
 export { eventRoutes } from "./api/events-route.ts";
 export { fileLocationsRoute } from "./api/file-locations-route.ts";
-export type { GatewayHost } from "./api/host-api.ts";
+export type { GatewayHost, HealthSource } from "./api/host-api.ts";
 export { hostRoutes } from "./api/host-routes.ts";
 export { logRoutes } from "./api/log-routes.ts";
 export { messageRoutes } from "./api/message-routes.ts";

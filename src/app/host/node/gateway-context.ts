@@ -8,6 +8,7 @@ import { type GatewayHost, heightAt, type NeighbourHost, traceFile } from "../ga
 import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature, logWitnessFeature } from "./features.ts";
+import { HealthMonitor } from "./health.ts";
 import type { GatewayContext } from "./http.ts";
 import type { EpochContext } from "./roles/roles.ts";
 import { hostStatus } from "./status.ts";
@@ -56,6 +57,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
       return healthy.map(({ url }) => url);
     }),
     status: () => hostStatus(epoch, use),
+    health: new HealthMonitor(epoch, use),
     pending: (id) => pendingReport(epoch, id),
     follow: (after, wait) => follow.after(after, wait),
     commitHeaders: (after) => follow.commitHeaders(after, writer?.newest()),

@@ -5,6 +5,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { LogWitness } from "../../../core/log-witness/index.ts";
 import {
+  diskSpace,
   type LoadedKey,
   type Lock,
   loadKeyFile,
@@ -27,6 +28,7 @@ import {
   refuseUnreadableGenesis,
 } from "../config/index.ts";
 import { Neighbours } from "../discovery/index.ts";
+import { DiskTrend } from "../monitor/index.ts";
 import { RegisterService } from "../register-service/index.ts";
 import type { StorageBackend } from "../store/index.ts";
 import {
@@ -57,6 +59,7 @@ export interface HostContext {
   readonly config: Config;
   readonly home: Home;
   readonly genesisText: string;
+  readonly genesis: Network;
   readonly nodeKey: LoadedKey;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -72,6 +75,9 @@ export interface HostContext {
   readonly takedownChoices: OperatorChoices;
   readonly openState: StorageBackend["openState"];
   readonly reserve: DiskReserve;
+  readonly disk: DiskTrend;
+  /** By the monotonic clock. */
+  readonly startedMs: number;
   readonly pinnedData: PinnedPath;
   release(): Promise<void>;
 }
@@ -111,6 +117,7 @@ export async function openHostContext(
     config,
     home,
     genesisText,
+    genesis: network,
     nodeKey,
     log,
     verifier,
@@ -126,6 +133,8 @@ export async function openHostContext(
       auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
     }),
     pinnedData,
+    disk: new DiskTrend(() => diskSpace(home.dataDirectory)),
+    startedMs: performance.now(),
     tickets: new Tickets(),
     bandwidth: createBandwidth(config.replication.bwlimit_in, config.replication.bwlimit_out),
     isJoining,
@@ -179,8 +188,7 @@ export async function openEpochStore(
   host: HostContext,
   { previous, onStore }: StoreTransition,
 ): Promise<OpenedEpochStore> {
-  const { config, home, genesisText, nodeKey, verifier, isJoining } = host;
-  const genesisNetwork = parseGenesis(genesisText, home.genesisFile);
+  const { config, home, genesis: genesisNetwork, nodeKey, verifier, isJoining } = host;
   const positionInputs = {
     chosen: genesisNetwork,
     verifier,

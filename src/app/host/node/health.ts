@@ -1,0 +1,98 @@
+import type { ObservedHosts } from "../../client/health/index.ts";
+import { observeHosts, stateFindings } from "../../client/health/index.ts";
+import { EpochTrust } from "../../client/verify/index.ts";
+import type { HostStatus } from "../../shared/api/index.ts";
+import type { HealthFinding, HostHealth } from "../../shared/health/index.ts";
+import { kindOfSymptom } from "../../shared/health/index.ts";
+import type { HealthSource } from "../gateway/index.ts";
+import { CachedTask, WriterProbe } from "../monitor/index.ts";
+import type { FeatureLookup } from "./feature.ts";
+import type { EpochContext } from "./roles/roles.ts";
+import { hostStatus } from "./status.ts";
+import { progressSymptoms, upkeepSymptoms } from "./symptoms.ts";
+
+/** How long a host reuses what it has learnt from the writers, milliseconds. */
+const validMs = { hosts: 5000, state: 30_000 };
+
+/** The health of a host in one epoch, and its view of the network. It does nothing until it is asked. */
+export class HealthMonitor implements HealthSource {
+  readonly #epoch: EpochContext;
+  readonly #use: FeatureLookup;
+  readonly #probe: WriterProbe | undefined;
+  readonly #hosts = new CachedTask(validMs.hosts, () => this.#observe());
+  readonly #state = new CachedTask(validMs.state, async () =>
+    stateFindings(this.#trust(), (await this.#hosts.get()).servers, { isPatient: false }),
+  );
+
+  constructor(epoch: EpochContext, use: FeatureLookup) {
+    this.#epoch = epoch;
+    this.#use = use;
+    const peers = epoch.storage.network.writers.filter(
+      ({ nodeKey }) => nodeKey !== epoch.host.nodeKey.publicKey,
+    );
+    this.#probe = epoch.writer && new WriterProbe(epoch.writer, peers);
+  }
+
+  async report({
+    probes = false,
+    isPrivate = false,
+  } = {}): Promise<HostStatus & { readonly health: HostHealth }> {
+    const isOrdered = !probes || (await this.#probe?.run()) !== false;
+    const upkeep = await upkeepSymptoms(this.#epoch, this.#use, { isPrivate });
+    const symptoms = [...progressSymptoms(this.#epoch, this.#use)];
+    const isStalled = this.#probe?.noticeStall() === true || !isOrdered;
+    if (isStalled && !symptoms.some((one) => kindOfSymptom(one).stopsVotes))
+      symptoms.push({ code: "ordering-stalled", evidence: "its messages are not being ordered" });
+    const health = {
+      nowMs: Date.now(),
+      symptoms: [...symptoms, ...upkeep],
+      unreachable: this.#probe?.unreachable ?? [],
+    };
+    return { ...hostStatus(this.#epoch, this.#use), health };
+  }
+
+  async findings(): ReturnType<HealthSource["findings"]> {
+    const [{ findings, servers }, state] = await Promise.all([
+      this.#hosts.get(),
+      this.#state.get(),
+    ]);
+    // A reader behind a firewall may reach only its sources.
+    const isAboutWriters = ({ code }: HealthFinding): boolean =>
+      code === "publishing-halted" || code === "host-unreachable";
+    return {
+      hosts: servers.length > 0 ? findings : findings.filter((one) => !isAboutWriters(one)),
+      state,
+    };
+  }
+
+  vitals(): ReturnType<HealthSource["vitals"]> {
+    const { disk, startedMs, metrics } = this.#epoch.host;
+    const use = disk.read();
+    return {
+      uptimeMs: performance.now() - startedMs,
+      usedShare: use ? 1 - use.freeBytes / use.totalBytes : Number.NaN,
+      ...metrics.traffic.totals,
+    };
+  }
+
+  #trust(): EpochTrust {
+    return new EpochTrust({
+      network: this.#epoch.storage.newest,
+      verifier: this.#epoch.host.verifier,
+    });
+  }
+
+  #observe(): Promise<ObservedHosts> {
+    const trust = this.#trust();
+    const own =
+      trust.network.writers
+        .find(({ nodeKey }) => nodeKey === this.#epoch.host.nodeKey.publicKey)
+        ?.http.replace(/\/+$/, "") ?? "this host";
+    return observeHosts(trust, {
+      mode: "known",
+      settleMs: 500,
+      others: [own],
+      local: (url) => (url === own ? this.report() : undefined),
+    });
+  }
+}

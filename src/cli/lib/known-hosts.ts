@@ -1,0 +1,79 @@
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import type { Config } from "../../app/host/config/index.ts";
+import { homeOf, loadConfig } from "../../app/host/config/index.ts";
+import { privateHealthEndpoint } from "../../app/shared/api/index.ts";
+import type { HealthFinding } from "../../app/shared/health/index.ts";
+import {
+  bySeverity,
+  isSymptomCode,
+  observation,
+  symptomFinding,
+} from "../../app/shared/health/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
+import { loadKeyFile } from "../../io/files/index.ts";
+import { callAdminPort } from "./admin-port.ts";
+import type { CommonOptions } from "./context.ts";
+import { homeDirectory, selectServers } from "./context.ts";
+
+/**
+ * The servers of `--from`, in that order. By default: the host of this home directory, then the writers, then the hosts
+ * in its subdirectories.
+ */
+export async function hostsToShow(
+  options: CommonOptions,
+  trust: Trust,
+): Promise<readonly string[]> {
+  const servers = selectServers(options, trust);
+  if (options.from !== undefined) return servers;
+  const own = await ownServer(homeDirectory(options), trust);
+  return [...new Set([...own, ...servers, ...(await hostsBelow(options))])];
+}
+
+/**
+ * The URL of this home directory's host; empty if there is none. A writer gets its URL from the genesis, so that it is
+ * listed once.
+ */
+async function ownServer(home: string, { network }: Trust): Promise<readonly string[]> {
+  const config = await loadConfig(home).catch(() => undefined);
+  if (config === undefined) return [];
+  const keyFile = join(homeOf(home, config).keysDirectory, "node.json");
+  const key = await loadKeyFile(keyFile, "node").catch(() => undefined);
+  const writer = network.writers.find(({ nodeKey }) => nodeKey === key?.publicKey);
+  return [(writer?.http ?? listenUrl(config)).replace(/\/+$/, "")];
+}
+
+const listenUrl = ({ http }: Config): string => `http://${http.listen}`;
+
+/** URLs of the hosts whose homes are subdirectories of this one, as in a testnet. */
+async function hostsBelow(options: CommonOptions): Promise<readonly string[]> {
+  const home = homeDirectory(options);
+  const names = await readdir(home).catch(() => []);
+  const configs = await Promise.all(
+    names.sort().map((name) => loadConfig(join(home, name)).catch(() => undefined)),
+  );
+  return configs.flatMap((config) => (config === undefined ? [] : [listenUrl(config)]));
+}
+
+/** Replaces what the host of the home directory tells everyone by what it tells its operator. */
+export async function withPrivateFindings(
+  findings: readonly HealthFinding[],
+  options: CommonOptions,
+  { network }: Trust,
+): Promise<readonly HealthFinding[]> {
+  const json = await callAdminPort(options, privateHealthEndpoint, { timeoutMs: 3000 }).catch(
+    () => undefined,
+  );
+  const { report } = observation("", json, 0);
+  const name = network.writers.find(({ nodeKey }) => nodeKey === report?.nodeKey)?.name;
+  if (name === undefined) return findings;
+  const own = (report?.health?.symptoms ?? []).flatMap(({ code, evidence }) =>
+    isSymptomCode(code) && /^(backup-|disk-low)/.test(code)
+      ? symptomFinding(name, { code, evidence })
+      : [],
+  );
+  return bySeverity([
+    ...findings.filter(({ host, code }) => host !== name || !own.some((one) => one.code === code)),
+    ...own,
+  ]);
+}
