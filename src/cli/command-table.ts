@@ -231,7 +231,8 @@ export const commandTable: readonly CommandGroup[] = [
     commands: [
       {
         usage: "key",
-        description: "manage threshold signing keys for apt, nix, ssh and minisign",
+        description:
+          "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys)",
         load: async () => (await import("./threshold-keys/key-commands.ts")).keyCommands,
       },
     ],

@@ -1,9 +1,11 @@
 import { commandFor } from "./command-table.ts";
-import { addHelp } from "./help.ts";
+import { addHelp, topicText } from "./help.ts";
 import { parse } from "./program.ts";
 
 /** Runs one command, and sets the exit code of the process. */
 export async function run(args: readonly string[]): Promise<void> {
+  const topic = args[0] === "help" ? topicText(args[1] ?? "", process.stdout.columns) : undefined;
+  if (topic !== undefined) return void process.stdout.write(topic);
   try {
     const command = commandFor(args);
     await parse(args, command === undefined ? addHelp : await command.load());

@@ -20,6 +20,7 @@ import {
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { extractCredentials, ServerError } from "../../app/shared/http/index.ts";
 import { loadGenesis } from "../../app/shared/trust-files/index.ts";
+import { hasCode, messageOf } from "../../core/base/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import {
@@ -181,7 +182,8 @@ export async function loadTrust(options: CommonOptions): Promise<EpochTrust> {
 export async function loadClientState(
   options: CommonOptions,
 ): Promise<{ readonly trust: EpochTrust; readonly marks: MarkStore }> {
-  const network = options.linked?.network ?? (await loadGenesis(genesisPath(options)));
+  const network =
+    options.linked?.network ?? (await loadGenesis(genesisPath(options)).catch(suggestGenesisFlag));
   const hops = new HopFile(stateDirectory(options), network.group);
   const local = new LocalHostFiles(homeDirectory(options), network.group);
   const store = { read: async () => local.extend(await hops.read()), write: lenientHops(hops) };
@@ -198,6 +200,12 @@ export async function loadClientState(
         ),
       );
   return { trust, marks };
+}
+
+function suggestGenesisFlag(error: unknown): never {
+  throw hasCode(error, "GENESIS_MISSING")
+    ? new ConfigError("GENESIS_MISSING", `${messageOf(error)}, or pass its path with --genesis`)
+    : error;
 }
 
 /** Ignores system errors: without the file, the next run fetches the hops (epoch-change proofs) again. */

@@ -59,9 +59,18 @@ export interface SignerOptions extends CommonOptions {
   readonly signWith?: readonly string[];
 }
 
+/** Adds `--key`, which adds one file to `--sign-with`. */
+export function withKeyAlias(command: Command): Command {
+  return command
+    .option("--key <file>", "the same as --sign-with, for one key file")
+    .on("option:key", (file: string) => {
+      command.setOptionValue("signWith", [...(command.opts<SignerOptions>().signWith ?? []), file]);
+    });
+}
+
 /** Adds the options of a command that administrators sign. */
 export function withSigners(command: Command): Command {
-  return withOutput(withTrust(command)).option(
+  return withKeyAlias(withOutput(withTrust(command))).option(
     "--sign-with <file...>",
     "key files of administrators (default: keys/administrator.json in the home directory); others can sign later with: smalti member sign ID",
   );

@@ -28,6 +28,7 @@ import {
   newRecord,
   type SignerOptions,
   submitSigned,
+  withKeyAlias,
 } from "./change.ts";
 import { newestReport } from "./epoch-report.ts";
 import { readProposal, writeProposal } from "./upgrade-proposal.ts";
@@ -48,7 +49,7 @@ interface UpgradeFlags extends SignerOptions {
 
 /** `smalti epoch upgrade`: raises the protocol version of the next epoch. */
 export function upgradeCommand(epoch: Command): void {
-  withOutput(withTrust(epoch.command("upgrade")))
+  withKeyAlias(withOutput(withTrust(epoch.command("upgrade"))))
     .description(
       "raise the protocol version from the next epoch on; without administrators, a quorum of writers signs with their node keys",
     )

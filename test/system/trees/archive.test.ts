@@ -222,7 +222,7 @@ describe("past states and mirrors of an archive", () => {
       "the archive is served",
     );
     const there = await fetch(`${base}/debian/project/trace/r0`);
-    assert.match(await there.text(), /^\w{3}, .* GMT\nArchive serial: \d+\n/);
+    assert.match(await there.text(), /^\w{3} \w{3} [ \d]\d [\d:]{8} UTC \d{4}\nDate: /);
     for (const path of [
       "/debian/project/trace/r1",
       "/demo/project/trace/r0",

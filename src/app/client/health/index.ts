@@ -10,7 +10,7 @@ export { describeRefusedRelease } from "./lost-releases.ts";
 export type { ObservedHosts } from "./observe-hosts.ts";
 export { observeHosts } from "./observe-hosts.ts";
 export { overrides, ruleFault } from "./rule-faults.ts";
-export { findObstacle } from "./rule-survey.ts";
+export { findObstacle, matchesNothing } from "./rule-survey.ts";
 export type { SecretFinding } from "./secret-findings.ts";
 export {
   embargoFindings,

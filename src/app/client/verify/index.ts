@@ -21,6 +21,7 @@ export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { FetchedNodes } from "./read/fetched-nodes.ts";
 export { isLocalIoError, withPath } from "./read/local-io.ts";
 export { AbsentError, internalsOf, MirrorClient } from "./read/mirror-client.ts";
+export { isNewNetwork } from "./read/new-network.ts";
 export { PathOrder } from "./read/path-order.ts";
 export {
   invalidResponse,

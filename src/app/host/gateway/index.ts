@@ -29,7 +29,7 @@ export { outflow } from "./limits/outflow.ts";
 export { Waiters } from "./limits/waiters.ts";
 export { listenOn } from "./listen.ts";
 export { consolePage } from "./pages/console-page.ts";
-export { mirrorPages, traceFile } from "./pages/mirror-pages.ts";
+export { mirrorPages } from "./pages/mirror-pages.ts";
 export { bodyOf, parseNatural, refuseCode, sendResult } from "./responses.ts";
 export { configureServer, withoutSchemas } from "./server.ts";
 export { AccessLog } from "./traffic/access-log.ts";

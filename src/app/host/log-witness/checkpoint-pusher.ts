@@ -31,6 +31,8 @@ const refusals: Readonly<Record<number, string>> = {
 
 export interface PusherDeps {
   readonly origin: string;
+  /** Least time between two submissions. */
+  readonly minIntervalMs: number;
   readonly archive: Archive;
   readonly verifier: Verifier;
   readonly dataDirectory: string;
@@ -57,6 +59,7 @@ export class CheckpointPusher {
   #failures = 0;
   /** When to retry or renew, by the monotonic clock. */
   #dueMs = 0;
+  #notBeforeMs = 0;
 
   constructor(witness: LogWitness & { readonly url: string }, deps: PusherDeps) {
     this.#witness = witness;
@@ -86,7 +89,7 @@ export class CheckpointPusher {
       return;
     }
     const isNew = this.#failures === 0 && signed.size !== this.#oldSize;
-    if (!isNew && performance.now() < this.#dueMs) return;
+    if (performance.now() < Math.max(this.#notBeforeMs, isNew ? 0 : this.#dueMs)) return;
     // Clients can fetch tiles only of the certified log.
     if (signed.size > (this.#deps.archive.certified()?.due.size ?? 0)) return;
     const problem = await this.#push(signed, signal).catch(
@@ -99,6 +102,7 @@ export class CheckpointPusher {
   #record(problem: string | undefined): void {
     const waitMs =
       problem === undefined ? renewMs : Math.min(retryMs.max, retryMs.first * 2 ** this.#failures);
+    this.#notBeforeMs = performance.now() + this.#deps.minIntervalMs;
     this.#dueMs = performance.now() + waitMs;
     this.#failures = problem === undefined ? 0 : this.#failures + 1;
     this.#problem = problem;

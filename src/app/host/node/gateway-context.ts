@@ -3,8 +3,10 @@ import { missingApprovals } from "../../../core/mirror/index.ts";
 import { BucketError } from "../../../io/ports/index.ts";
 import { excludedBy } from "../../client/local/index.ts";
 import type { PendingReport } from "../../shared/api/index.ts";
+import { debianTrace } from "../../shared/static-layout/index.ts";
+import { version } from "../config/index.ts";
 import { Offers } from "../content/index.ts";
-import { type GatewayHost, heightAt, type NeighbourHost, traceFile } from "../gateway/index.ts";
+import { type GatewayHost, heightAt, type NeighbourHost } from "../gateway/index.ts";
 import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature, logWitnessFeature } from "./features.ts";
@@ -82,7 +84,8 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
       return feed.recordAt(client, sequence);
     },
     tail: (from, signal) => feed.tail(from, signal),
-    trace: () => traceFile(context),
+    trace: (tsMs, master) =>
+      debianTrace(tsMs, master, { host: config.moniker, creator: `smalti ${version}` }),
   };
   return context;
 }

@@ -48,6 +48,8 @@ export interface ListedDirectory extends ListingPage {
   readonly verified?: VerifiedLinks | undefined;
   /** What the client searches for; empty if it wants everything. */
   readonly find: string;
+  /** A file that the host generates in this directory, unless the tree has it. */
+  readonly generated?: string | undefined;
   readonly changedMs?: ChangedMs;
 }
 
@@ -75,9 +77,14 @@ export function directoryPage(page: ListedDirectory): string {
     body: `<div class="head"><h1>${breadcrumbs(names)}</h1>${searchField(page)}</div>
 <details><summary>${isRoot ? "Verify these files" : "Download and verify these files"}</summary>${intro}${howToInstall}</details>${page.verified ? verifiedNote(page.verified, rootHref) : ""}
 <table class="files"><thead><tr><th aria-sort="ascending">Name</th><th class="n">Size</th><th class="n">Last modified (UTC)</th></tr></thead>
-<tbody>${parent}${rows}</tbody></table>
+<tbody>${parent}${rows}${generatedRow(page)}</tbody></table>
 ${footer(page, rootHref)}`,
   });
+}
+
+function generatedRow({ generated: name, entries, find }: ListedDirectory): string {
+  if (name === undefined || find !== "" || entries.some((entry) => entry.name === name)) return "";
+  return `<tr><td><a href="${encodeURIComponent(name)}">${escapeHtml(name)}</a></td><td></td><td></td></tr>`;
 }
 
 function breadcrumbs(names: readonly string[]): string {

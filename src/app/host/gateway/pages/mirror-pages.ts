@@ -42,7 +42,7 @@ function servedAt(host: GatewayHost): Date | undefined {
 }
 
 /** Returns a trace file, generated from the log. Its content can be checked against the height that it names. */
-export function traceFile(host: GatewayHost): string {
+function traceFile(host: GatewayHost): string {
   const publishedAt = servedAt(host);
   const { moniker, version, upstream } = host.status();
   return [
