@@ -17,17 +17,17 @@ import { editConfig } from "./edit-config.ts";
 import { LinkProxies } from "./link-proxies.ts";
 import { Net, smalti, until } from "./net.ts";
 
-/** Four writers and a reader, each with a small disk and a clock of its own, and proxies on the links. */
+/** Four writers and a reader, each with a small disk and a clock of its own. */
 export class FaultyNet extends Net {
-  links!: LinkProxies;
+  links: LinkProxies | undefined;
 
-  static async start(protocol: number): Promise<FaultyNet> {
+  static async start(protocol: number, hasProxies: boolean): Promise<FaultyNet> {
     const directory = mkdtempSync(join(tmpdir(), "smalti-health-"));
     const net = new FaultyNet(
       await createTestnet({ writers: 4, readers: 1, protocol, directory }),
       directory,
     );
-    net.links = await LinkProxies.between(net.testnet);
+    if (hasProxies) net.links = await LinkProxies.between(net.testnet);
     for (const name of net.hosts.keys()) {
       const data = net.at(name, "data");
       mkdirSync(data, { recursive: true });
@@ -110,7 +110,7 @@ export class FaultyNet extends Net {
       await host.end("SIGKILL");
       execFileSync("umount", ["-l", this.at(name, "data")]);
     }
-    await this.links.close();
+    await this.links?.close();
     await super.stop();
   }
 }

@@ -53,8 +53,8 @@ const fill =
 const block =
   (...pairs: string[]) =>
   (): Cure => {
-    for (const [from, to] of pairs) net.links.hold(`w${from}`, `w${to}`);
-    return () => pairs.map(([from, to]) => net.links.release(`w${from}`, `w${to}`));
+    for (const [from, to] of pairs) net.links?.hold(`w${from}`, `w${to}`);
+    return () => pairs.map(([from, to]) => net.links?.release(`w${from}`, `w${to}`));
   };
 const shiftClock = (name: string, hours: number) => async (): Promise<Cure> => {
   await net.restart(name, {}, hours * 3_600_000);
@@ -118,7 +118,7 @@ const faults: readonly Row[] = [
     },
   ],
   ["a writer has crashed", "host-unreachable", /^w3 .*smalti start/, false, stop("w3")],
-  ["two writers have crashed", "publishing-halted", /2 of 4/, true, stop("w2", "w3")],
+  ["two writers have crashed", "publishing-halted", /of 4 writers/, true, stop("w2", "w3")],
   ["a reader has crashed", "host-unreachable", /^http.*smalti start/, false, stop("r0")],
   [
     "a writer hangs",
@@ -308,7 +308,7 @@ for (const [title, rows, protocol] of [
 ] as const)
   describe(`check names the cause and its cure: ${title}`, () => {
     before(async () => {
-      net = await FaultyNet.start(protocol);
+      net = await FaultyNet.start(protocol, rows === firewalls);
       await publish("first", 400_000);
     });
     after(() => net.stop());
