@@ -66,7 +66,10 @@ export function withEnvironment(
         "CONFIG_MALFORMED",
         `the environment sets ${name}, but there is no setting ${table}.${key}`,
       );
-    const entries = parseSetting(name, text, setting).map((value) => [key, value]);
+    const entries = parseSetting(`${name} (${table}.${key})`, text, setting).map((value) => [
+      key,
+      value,
+    ]);
     merged[table] = { ...(merged[table] as object | undefined), ...Object.fromEntries(entries) };
   }
   return merged;

@@ -81,11 +81,13 @@ export async function openAdmin(
     return reply.code(why === undefined ? 200 : 503).send({ ok: why === undefined, why, findings });
   });
   server.get(versionRoute.route, (_, reply) => reply.send({ version }));
-  server.get(adminStatusRoute.route, async (request) => {
+  server.get(adminStatusRoute.route, async (request, reply) => {
     const { gateway } = current();
-    return "health" in (request.query as object)
-      ? gateway.health.report({ isPrivate: true })
-      : gateway.status();
+    return reply.send(
+      "health" in (request.query as object)
+        ? await gateway.health.report({ isPrivate: true })
+        : gateway.status(),
+    );
   });
   server.get(metricsRoute.route, async (_, reply) => {
     await updateFindings(current(), lastSeen);
