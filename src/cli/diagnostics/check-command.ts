@@ -62,7 +62,11 @@ async function check(options: CheckFlags): Promise<void> {
   } else printReport(verdict, height, findings);
   if (ok) return;
   const { writers, faults } = trust.network;
-  if (silent.length === writers.length) throw new CodedError("NO_SERVER", "no writer responds");
+  if (silent.length === writers.length)
+    throw new CodedError(
+      "NO_SERVER",
+      "no writer responds; if the committee may have changed, name any running host with --from",
+    );
   if (writers.length - silent.length <= faults.f)
     throw new CodedError("NO_QUORUM", "too few writers respond");
   throw new CodedError(

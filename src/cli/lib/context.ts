@@ -59,7 +59,7 @@ function userDirectory(): string {
 }
 
 export function homeDirectory(options: CommonOptions): string {
-  return options.home ?? process.env["SMALTI_HOME"] ?? join(userDirectory(), ".smalti");
+  return options.home ?? (process.env["SMALTI_HOME"] || join(userDirectory(), ".smalti"));
 }
 
 export function withHome(command: Command): Command {
@@ -150,7 +150,7 @@ export async function saveEvidence(error: unknown): Promise<readonly string[]> {
 /** The directory in which a client stores the newest state that it has seen. */
 export function stateDirectory(options: CommonOptions): string {
   const base = process.env["XDG_STATE_HOME"] || join(userDirectory(), ".local", "state");
-  return options.state ?? process.env["SMALTI_STATE"] ?? join(base, "smalti");
+  return options.state ?? (process.env["SMALTI_STATE"] || join(base, "smalti"));
 }
 
 function firstExisting(candidates: readonly (string | undefined)[]): string | undefined {
@@ -161,7 +161,7 @@ function firstExisting(candidates: readonly (string | undefined)[]): string | un
 export function genesisPath(options: CommonOptions): string {
   const home = homeDirectory(options);
   const candidates = [join(home, "config", "genesis.json"), join(home, "genesis.json")];
-  const given = options.genesis ?? process.env["SMALTI_GENESIS"];
+  const given = options.genesis ?? (process.env["SMALTI_GENESIS"] || undefined);
   refuseSecretAsGenesis(given);
   return given ?? firstExisting(candidates) ?? candidates[0] ?? "";
 }
@@ -243,18 +243,23 @@ async function readingServers(options: CommonOptions, trust: Trust): Promise<rea
 /** Advances to the newest epoch that a server proves, and asks its writers too. Returns whether any server responded. */
 export async function advanceTrust(trust: EpochTrust, options: CommonOptions): Promise<boolean> {
   const asked = new Set<string>();
+  const responded = new Set<string>();
   for (let hasResponse = false; ; ) {
     const servers = await readingServers(options, trust);
+    const chosen = selectServers(options, trust);
+    // The local host does not count unless it is a writer: it may be cut off.
+    hasResponse ||= chosen.some((server) => responded.has(server));
     if (servers.every((server) => asked.has(server))) return hasResponse;
     for (const server of servers) asked.add(server);
     // Any single server may be lagging or dishonest.
-    const responses = await requestQuorum(servers, (server, signal) =>
-      trust.advance(server, { timeoutMs: 3000, signal }).catch((error: unknown) => {
+    await requestQuorum(servers, async (server, signal) => {
+      await trust.advance(server, { timeoutMs: 3000, signal }).catch((error: unknown) => {
         // The first release has no epochs.
-        if (!(error instanceof ServerError && error.code === "NOT_FOUND")) throw error;
-      }),
-    );
-    hasResponse ||= responses.length > 0;
+        if (!(error instanceof ServerError && error.status === 404)) throw error;
+      });
+      responded.add(server);
+    });
+    hasResponse ||= chosen.some((server) => responded.has(server));
   }
 }
 

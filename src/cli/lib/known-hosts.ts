@@ -6,6 +6,7 @@ import { privateHealthEndpoint } from "../../app/shared/api/index.ts";
 import type { HealthFinding } from "../../app/shared/health/index.ts";
 import {
   bySeverity,
+  conclusion,
   isSymptomCode,
   observation,
   symptomFinding,
@@ -59,14 +60,28 @@ async function hostsBelow(options: CommonOptions): Promise<readonly string[]> {
 export async function withPrivateFindings(
   findings: readonly HealthFinding[],
   options: CommonOptions,
-  { network }: Trust,
+  trust: Trust,
 ): Promise<readonly HealthFinding[]> {
   const json = await callAdminPort(options, privateHealthEndpoint, { timeoutMs: 3000 }).catch(
     () => undefined,
   );
   const { report } = observation("", json, 0);
-  const name = network.writers.find(({ nodeKey }) => nodeKey === report?.nodeKey)?.name;
-  if (name === undefined) return findings;
+  const [url] = await ownServer(homeDirectory(options), trust);
+  const writer = trust.network.writers.find(
+    ({ http, nodeKey }) => nodeKey === report?.nodeKey || http.replace(/\/+$/, "") === url,
+  );
+  if (writer === undefined) return findings;
+  const { name } = writer;
+  if (report === undefined)
+    return bySeverity([
+      ...findings,
+      conclusion(
+        "not-probed",
+        `the admin port of ${name} does not respond, so its backup was not checked`,
+        "start that host, or correct [admin] listen",
+        name,
+      ),
+    ]);
   const own = (report?.health?.symptoms ?? []).flatMap(({ code, evidence }) =>
     isSymptomCode(code) && /^(backup-|disk-low)/.test(code)
       ? symptomFinding(name, { code, evidence })

@@ -3,6 +3,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { resolveDirectory } from "../../app/client/local/index.ts";
+import { TreeGuard } from "../../app/client/watch/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
@@ -140,19 +141,24 @@ async function publishThrough(
       ...more,
     });
   };
+  const guard = new TreeGuard({
+    tree,
+    directory: resolve(directory),
+    file: join(home.directory, "watch", `${group.slice(0, 16)}-${tree}`),
+    deletes: flags.delete === true,
+    connect: async () => openClient(await current()),
+  });
   const watching =
-    flags.watch &&
-    (await startWatching({
-      ...flags,
-      directory,
-      tree,
-      publishWith,
-      recordFile: join(home.directory, "watch", `${group.slice(0, 16)}-${tree}`),
-      connect: async () => openClient(await current()),
-    }));
+    flags.watch && (await startWatching({ ...flags, directory, guard, publishWith }));
+  // A later run with --watch must know what this one has published.
+  const publishOnce = async (): Promise<void> => {
+    const heights: number[] = [];
+    await publishWith({ onPublished: (published) => heights.push(published) });
+    for (const published of heights) await guard.onPublished(published);
+  };
   try {
     const isPublished = await publishFirst(
-      watching?.publishAll ?? publishWith,
+      watching?.publishAll ?? publishOnce,
       flags.watch === true && height > 0,
     );
     printServing(tree, (await loadNewestTrust(local)).network, addresses);

@@ -8,23 +8,22 @@ import {
   DirectoryWatcher,
   publishFinished,
   publishOnChange,
-  TreeGuard,
+  type TreeGuard,
   UnfinishedFiles,
+  untilQuiet,
 } from "../../app/client/watch/index.ts";
 import { hasCode } from "../../core/base/index.ts";
 import { reportFailure } from "../failure.ts";
-import { type openClient, stateDirectory } from "../lib/context.ts";
+import { stateDirectory } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import type { PublishFlags } from "../trees/publish-commands.ts";
 import { reportRetry } from "./serve-report.ts";
 
 interface WatchFlags extends PublishFlags {
   readonly directory: string;
-  readonly tree: string;
   readonly quietTime?: number;
-  readonly recordFile: string;
+  readonly guard: TreeGuard;
   readonly publishWith: (more: Partial<PublishFlags>) => Promise<void>;
-  readonly connect: () => ReturnType<typeof openClient>;
 }
 
 interface Watching {
@@ -36,18 +35,18 @@ interface Watching {
 
 /** Begins to collect the changes of the directory of `smalti serve --watch`. */
 export async function startWatching(flags: WatchFlags): Promise<Watching> {
-  const { tree, connect, filter: rules, recordFile: file, quietTime = 1 } = flags;
+  const { guard, filter: rules, quietTime = 1 } = flags;
   const directory = resolve(flags.directory);
   const quietMs = 1000 * quietTime;
   const files = new UnfinishedFiles({
     directory,
     quietMs,
     rules,
+    followsLinks: flags.copyLinks === true,
     ownPaths: [stateDirectory(flags), tmpdir()],
     warn: printStderr,
   });
   await files.findOwnFiles();
-  const guard = new TreeGuard({ tree, directory, file, connect, deletes: flags.delete === true });
   const watcher = new DirectoryWatcher(
     directory,
     () => new Selection(directory, { rules, usesIgnores: true, defers: files.ignores }).excludes,
@@ -62,7 +61,15 @@ export async function startWatching(flags: WatchFlags): Promise<Watching> {
     return heights[0];
   };
   const publish = async (publication: Publication): Promise<void> => {
-    await publishFinished({ files, guard, publish: send }, publication);
+    await publishFinished(
+      {
+        files,
+        guard,
+        settle: (deadlineMs) => untilQuiet(watcher, quietMs, deadlineMs),
+        publish: send,
+      },
+      publication,
+    );
     if (isPaused) printStderr("the directory and the tree agree again; watching goes on");
     isPaused = false;
   };

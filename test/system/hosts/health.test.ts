@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, renameSync, rmSync, utimesSync, writeFileSync } from "node:fs";
@@ -148,6 +149,22 @@ const faults: readonly Row[] = [
       return (next) => server.close().then(() => start(next));
     },
   ],
+  [
+    "a proxy fails for content",
+    "not-probed",
+    /^w3 did not serve.*proxy/,
+    false,
+    async () => {
+      const listen = await unused();
+      const { http } = net.host("w3");
+      await net.host("w3").end();
+      const proxy = await serveAt(http, `http://${listen}`, "/.smalti/");
+      const undo = await net.misconfigure("w3", "config.toml", (text) =>
+        text.replace(new URL(http).host, listen),
+      );
+      return () => proxy.close().then(undo);
+    },
+  ],
   ["a writer's disk is full", "disk-full", /^w3: .*add space/, false, fill("w3")],
   ["the disks of two writers are full", "disk-full", /^w2: .*add space/, true, fill("w2", "w3")],
   ["a reader's disk is full", "disk-full", /^r0 .*add space/, false, fill("r0")],
@@ -160,6 +177,17 @@ const faults: readonly Row[] = [
       const large = net.at("w1/data/blobs/large");
       renameSync(large, `${large}.away`);
       return () => renameSync(`${large}.away`, large);
+    },
+  ],
+  [
+    "a volume is read-only",
+    "store-unwritable",
+    /^w1: .*EROFS.*remount/,
+    false,
+    () => {
+      const large = net.at("w1/data/blobs/large");
+      execFileSync("mount", ["--bind", "-o", "ro", large, large]);
+      return () => execFileSync("umount", ["-l", large]);
     },
   ],
   [
@@ -296,8 +324,16 @@ const firewalls: readonly Row[] = [
   ],
 ];
 
-async function serveAt(url: string, upstream: string): Promise<{ close(): Promise<unknown> }> {
-  const server = createServer((request, response) => passOn(request, response, upstream));
+async function serveAt(
+  url: string,
+  upstream: string,
+  prefix = "/",
+): Promise<{ close(): Promise<unknown> }> {
+  const server = createServer((request, response) =>
+    request.url?.startsWith(prefix)
+      ? passOn(request, response, upstream)
+      : response.writeHead(502).end(),
+  );
   await once(server.listen(Number(new URL(url).port), "127.0.0.1"), "listening");
   return { close: () => new Promise((done) => server.close(done).closeAllConnections()) };
 }

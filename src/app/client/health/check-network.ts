@@ -1,5 +1,5 @@
 import type { HealthFinding } from "../../shared/health/index.ts";
-import { bySeverity, conclusion } from "../../shared/health/index.ts";
+import { bySeverity, conclusion, symptomFinding } from "../../shared/health/index.ts";
 import type { FileAvailability } from "../audit/index.ts";
 import { sampleAvailability } from "../audit/index.ts";
 import { type EpochTrust, type MirrorClient, NoHonestServerError } from "../verify/index.ts";
@@ -49,10 +49,20 @@ export async function checkNetwork({
   const { servers, height } = hosts;
   const sampleCopies = async (): Promise<readonly HealthFinding[]> => {
     const files = head ? await sampleAvailability(client, head, { servers, sample }) : [];
-    return coded(
-      "content-at-risk",
-      files.flatMap((file) => missingCopies(file, network.quorum)),
-    );
+    const ofWriters = network.writers.flatMap(({ name, http }) => {
+      const url = http.replace(/\/+$/, "");
+      const isExplained = hosts.findings.some(
+        ({ host, code }) => host === name && (code === "content-damaged" || code === "host-behind"),
+      );
+      return servers.includes(url) && !isExplained ? sampleFindings(name, url, files) : [];
+    });
+    return [
+      ...coded(
+        "content-at-risk",
+        files.flatMap((file) => missingCopies(file, network.quorum)),
+      ),
+      ...ofWriters,
+    ];
   };
   const deeper = await Promise.all([
     stateFindings(trust, servers, { isPatient: true }),
@@ -100,4 +110,25 @@ function missingCopies({ path, has, lacks }: FileAvailability, quorum: number): 
       ? "publish it again; if you have no copy, try to download it from a reader: smalti get TREE --from URL"
       : "the other writers are fetching it; check again later";
   return [{ why, next }];
+}
+
+/** A writer passes only by serving every sampled file. */
+function sampleFindings(
+  name: string,
+  url: string,
+  files: readonly FileAvailability[],
+): readonly HealthFinding[] {
+  const lost = files.find(({ lacks }) => lacks.includes(url));
+  if (lost)
+    return [symptomFinding(name, { code: "content-damaged", evidence: `lacks ${lost.path}` })];
+  const failed = files.find(({ has }) => !has.includes(url));
+  if (failed === undefined) return [];
+  return [
+    conclusion(
+      "not-probed",
+      `${name} did not serve ${failed.path}, so its content was not checked`,
+      "see the log of that host, and of a proxy in front of it",
+      name,
+    ),
+  ];
 }

@@ -10,6 +10,8 @@ const pollMs = 500;
 interface PublisherDeps {
   readonly files: UnfinishedFiles;
   readonly guard: TreeGuard;
+  /** Waits until the whole directory is quiet. */
+  readonly settle: (deadlineMs: number) => Promise<void>;
   /** Returns the new height, if there is one. */
   readonly publish: (hooks: ImportHooks, isQuiet: boolean) => Promise<number | undefined>;
 }
@@ -28,7 +30,7 @@ class NotNowError extends Error {}
 
 /** The gate of every publication of a watcher: it sends only finished files, and undoes no other command's change. */
 export async function publishFinished(
-  { files, guard, publish }: PublisherDeps,
+  { files, guard, settle, publish }: PublisherDeps,
   { paths: changed, deadlineMs, isQuiet = false }: Publication,
 ): Promise<void> {
   // After a wait, more files may have changed than the caller knows.
@@ -53,6 +55,7 @@ export async function publishFinished(
     });
     if (unfinished.length > 0) await awaitFiles(files, unfinished, deadlineMs);
     else if (height === undefined || (await guard.onPublished(height))) return;
+    await settle(deadlineMs);
   }
 }
 

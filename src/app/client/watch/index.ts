@@ -7,4 +7,4 @@ export type { Publication } from "./guarded-publisher.ts";
 export { publishFinished } from "./guarded-publisher.ts";
 export { TreeGuard } from "./tree-guard.ts";
 export { UnfinishedFiles } from "./unfinished-files.ts";
-export { busyDeadlineMs, publishOnChange } from "./watch-loop.ts";
+export { busyDeadlineMs, publishOnChange, untilQuiet } from "./watch-loop.ts";

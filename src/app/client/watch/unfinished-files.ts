@@ -1,4 +1,4 @@
-import { lstatSync, type Stats } from "node:fs";
+import { lstatSync, type Stats, statSync } from "node:fs";
 import { join, relative } from "node:path";
 import type { Warn } from "../changes/index.ts";
 import type { FilterRule } from "../local/index.ts";
@@ -18,6 +18,7 @@ interface UnfinishedOptions {
   /** Files and directories that this process writes. */
   readonly ownPaths: readonly string[];
   readonly rules: readonly FilterRule[] | undefined;
+  readonly followsLinks: boolean;
   readonly warn: Warn;
 }
 
@@ -77,17 +78,18 @@ export class UnfinishedFiles {
 
   /** Returns those of the files that are open for writing, or have changed within the quiet time. */
   async among(paths: Iterable<string>): Promise<readonly string[]> {
-    const open = await filesOpenForWriting(realPath(this.#options.directory));
+    const { directory, followsLinks } = this.#options;
+    const open = await filesOpenForWriting(followsLinks ? "/" : realPath(directory));
     const unfinished: string[] = [];
     for (const path of paths) {
-      if (open.has(path))
+      const isOpen = open.has(followsLinks ? realPath(join(directory, path)).slice(1) : path);
+      if (isOpen)
         this.#warn(
-          `${JSON.stringify(path)} is open for writing, and is published once it is closed`,
+          `${JSON.stringify(path)} is open for writing; the directory is published once it is closed`,
         );
       // A file server's clock may be ahead.
       const ageMs = Math.abs(Date.now() - (this.#stat(path)?.ctimeMs ?? 0));
-      if ((open.has(path) || ageMs < this.#options.quietMs) && unfinished.push(path) === trackedMax)
-        break;
+      if ((isOpen || ageMs < this.#options.quietMs) && unfinished.push(path) === trackedMax) break;
     }
     return unfinished;
   }
@@ -113,7 +115,9 @@ export class UnfinishedFiles {
   /** Errors are left to the publication, which reports them. */
   #stat(path: string): Stats | undefined {
     try {
-      return lstatSync(join(this.#options.directory, path));
+      return (this.#options.followsLinks ? statSync : lstatSync)(
+        join(this.#options.directory, path),
+      );
     } catch {
       return undefined;
     }

@@ -85,7 +85,8 @@ async function untilChanged(
   }
 }
 
-async function untilQuiet(
+/** Waits until the directory has not changed for a while. */
+export async function untilQuiet(
   watcher: DirectoryWatcher,
   quietMs: number,
   deadlineMs: number,

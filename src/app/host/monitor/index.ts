@@ -7,4 +7,5 @@ export { backupSymptoms } from "./backup-age.ts";
 export { CachedTask } from "./cached-task.ts";
 export type { DiskUse } from "./disk-trend.ts";
 export { DiskTrend } from "./disk-trend.ts";
+export { storeAccessError } from "./store-access.ts";
 export { WriterProbe } from "./writer-probe.ts";

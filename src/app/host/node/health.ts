@@ -5,14 +5,14 @@ import type { HostStatus } from "../../shared/api/index.ts";
 import type { HealthFinding, HostHealth } from "../../shared/health/index.ts";
 import { kindOfSymptom } from "../../shared/health/index.ts";
 import type { HealthSource } from "../gateway/index.ts";
-import { CachedTask, WriterProbe } from "../monitor/index.ts";
+import { CachedTask, storeAccessError, WriterProbe } from "../monitor/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import type { EpochContext } from "./roles/roles.ts";
 import { hostStatus } from "./status.ts";
 import { progressSymptoms, upkeepSymptoms } from "./symptoms.ts";
 
-/** How long a host reuses what it has learnt from the writers, milliseconds. */
-const validMs = { hosts: 5000, state: 30_000 };
+/** How long a host reuses what it has found out, milliseconds. */
+const validMs = { hosts: 5000, state: 30_000, access: 1000 };
 
 /** The health of a host in one epoch, and its view of the network. It does nothing until it is asked. */
 export class HealthMonitor implements HealthSource {
@@ -20,6 +20,9 @@ export class HealthMonitor implements HealthSource {
   readonly #use: FeatureLookup;
   readonly #probe: WriterProbe | undefined;
   readonly #hosts = new CachedTask(validMs.hosts, () => this.#observe());
+  readonly #access = new CachedTask(validMs.access, () =>
+    storeAccessError(this.#epoch.host.home.dataDirectory),
+  );
   readonly #state = new CachedTask(validMs.state, async () =>
     stateFindings(this.#trust(), (await this.#hosts.get()).servers, { isPatient: false }),
   );
@@ -39,7 +42,10 @@ export class HealthMonitor implements HealthSource {
   } = {}): Promise<HostStatus & { readonly health: HostHealth }> {
     const isOrdered = !probes || (await this.#probe?.run()) !== false;
     const upkeep = await upkeepSymptoms(this.#epoch, this.#use, { isPrivate });
+    const error = (await this.#access.get()) ?? this.#epoch.storage.store.blobs.space.writeError;
     const symptoms = [...progressSymptoms(this.#epoch, this.#use)];
+    if (error !== undefined)
+      symptoms.push({ code: "store-unwritable", evidence: `cannot write to its store (${error})` });
     const isStalled = this.#probe?.noticeStall() === true || !isOrdered;
     if (isStalled && !symptoms.some((one) => kindOfSymptom(one).stopsVotes))
       symptoms.push({ code: "ordering-stalled", evidence: "its messages are not being ordered" });

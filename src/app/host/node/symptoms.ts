@@ -19,7 +19,8 @@ const countedSuspectsMax = 100;
 export function* progressSymptoms(epoch: EpochContext, use: FeatureLookup): Generator<Symptom> {
   const { host, storage, writer, reader } = epoch;
   const disk = host.reserve.problem ?? storage.store.blobs.space.problem;
-  if (disk !== undefined) yield { code: "disk-full", evidence: disk };
+  if (disk !== undefined)
+    yield { code: "disk-full", evidence: disk.replaceAll(host.home.dataDirectory, "data") };
   const list = storage.fetcher.overdueList;
   if (list !== undefined)
     yield { code: "change-list-missing", evidence: `waits for the change list ${list}` };
