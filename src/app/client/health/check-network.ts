@@ -21,7 +21,7 @@ interface CheckOptions {
 }
 
 /** The health of a network. */
-export interface NetworkReport {
+interface NetworkReport {
   readonly height: number;
   /** The writers that did not respond. */
   readonly silent: readonly string[];

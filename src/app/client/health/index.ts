@@ -4,7 +4,6 @@
  */
 
 export { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causality.ts";
-export type { NetworkReport } from "./check-network.ts";
 export { checkNetwork } from "./check-network.ts";
 export { describeRefusedRelease } from "./lost-releases.ts";
 export type { ObservedHosts } from "./observe-hosts.ts";
