@@ -67,6 +67,17 @@ const set =
     await net.restart(name, await settings());
     return undo;
   };
+/** Puts a proxy in front of w3, which fails for some paths. */
+const refuse = (paths: RegExp) => async (): Promise<Cure> => {
+  const listen = await unused();
+  const { http } = net.host("w3");
+  await net.host("w3").end();
+  const proxy = await serveAt(http, `http://${listen}`, paths);
+  const undo = await net.misconfigure("w3", "config.toml", (text) =>
+    text.replace(new URL(http).host, listen),
+  );
+  return () => proxy.close().then(undo);
+};
 const unused = async (): Promise<string> => `127.0.0.1:${(await freePorts(1))[0]}`;
 const fetchText = async (url: string): Promise<string> => (await fetch(url)).text();
 
@@ -149,20 +160,17 @@ const faults: readonly Row[] = [
       return (next) => server.close().then(() => start(next));
     },
   ],
+  ["a proxy fails for content", "not-probed", /^w3 did not serve.*proxy/, false, refuse(/^\/@/)],
+  ["a proxy fails for a report", "not-probed", /^w3 did not report/, false, refuse(/\/waiting/)],
   [
-    "a proxy fails for content",
-    "not-probed",
-    /^w3 did not serve.*proxy/,
+    "a writer keeps an upload to itself",
+    "update-slow",
+    /these have: w3;/,
     false,
     async () => {
-      const listen = await unused();
-      const { http } = net.host("w3");
-      await net.host("w3").end();
-      const proxy = await serveAt(http, `http://${listen}`, "/.smalti/");
-      const undo = await net.misconfigure("w3", "config.toml", (text) =>
-        text.replace(new URL(http).host, listen),
-      );
-      return () => proxy.close().then(undo);
+      const cure = await refuse(/\/v1\/blobs?\b/)();
+      const published = publish("kept", 400_000, "--from", net.host("w3").http);
+      return (next) => Promise.all([cure(next), published]);
     },
   ],
   ["a writer's disk is full", "disk-full", /^w3: .*add space/, false, fill("w3")],
@@ -327,10 +335,10 @@ const firewalls: readonly Row[] = [
 async function serveAt(
   url: string,
   upstream: string,
-  prefix = "/",
+  refused?: RegExp,
 ): Promise<{ close(): Promise<unknown> }> {
   const server = createServer((request, response) =>
-    request.url?.startsWith(prefix)
+    !refused?.test(request.url ?? "")
       ? passOn(request, response, upstream)
       : response.writeHead(502).end(),
   );

@@ -129,6 +129,11 @@ describe("smalti serve", () => {
     appendFileSync(upload, ", whole");
     closeSync(upload);
     await untilServed("upload", "half, whole");
+    assert.doesNotMatch(
+      serving.output.slice(serving.output.indexOf('"upload" is open')),
+      /1 changed|smalti: /s,
+      "only the whole file is sent",
+    );
     assert.equal(await served(".copy.Xy12Ab"), 404);
     rmSync(local(".copy.Xy12Ab"));
   });

@@ -69,6 +69,17 @@ export async function stateFindings(
       servers.length < network.quorum ? [] : await deadlockedUpdates(waiting, trust),
     ),
     ...coded("update-stuck", await blockedUpdates(waiting, trust, await secrets.catch(() => []))),
+    ...coded("update-slow", slowUpdates(waiting)),
+    ...[...waiting.writers].flatMap(([name, report], i) =>
+      report === undefined && servers.includes(network.writers[i]?.http.replace(/\/+$/, "") ?? "")
+        ? conclusion(
+            "not-probed",
+            `${name} did not report its pending updates`,
+            "see the log of that host, and check again",
+            name,
+          )
+        : [],
+    ),
     ...coded("signatures-missing", unsignedFiles(waiting, enough)),
   ];
   const all = await Promise.all([
@@ -110,16 +121,35 @@ async function persistentFindings(sources: ReportSources): Promise<readonly Secr
   }
 }
 
+/** An update may be pending for this long without a finding, milliseconds. */
+const slowMs = 30_000;
+
+/** Finds the updates that wait for the writers without a known obstacle. No writer's claim to have their content hides them. */
+function slowUpdates(waiting: PendingReports): readonly Reason[] {
+  return waiting.updates.flatMap((update) => {
+    const { id, tree, acceptedMs, heldBy, missingApprovals } = update;
+    // The clock of this machine may be wrong in either direction.
+    const isNew = Math.abs(Date.now() - acceptedMs) < slowMs;
+    if (
+      isNew ||
+      missingApprovals > 0 ||
+      isStuck(update, waiting) ||
+      findWaitResolver(update, waiting) !== "some"
+    )
+      return [];
+    return {
+      why: `an update of ${tree} is still pending; ${waiting.needed} writers must vote for it, and these have: ${heldBy.join(", ") || "none"}`,
+      next: `wait if it is large; otherwise publish it again through another writer, or see: smalti why ${id.slice(0, 16)}`,
+    };
+  });
+}
+
 /** Finds the pending updates that cannot complete, according to the writers' reports. */
 async function deadlockedUpdates(
   waiting: PendingReports,
   { network }: EpochTrust,
 ): Promise<readonly Reason[]> {
-  const reportCount = [...waiting.writers.values()].filter((report) => report !== undefined).length;
-  const problems: Reason[] =
-    reportCount < network.quorum
-      ? [{ why: "too few writers reported their pending updates", next: "smalti status" }]
-      : [];
+  const problems: Reason[] = [];
   for (const update of waiting.updates)
     if (findWaitResolver(update, waiting) !== "some" && !(await isDone(update.id, network)))
       problems.push({

@@ -30,7 +30,7 @@ export { checkedOptions } from "./select/filter-options.ts";
 export { excludedBy, type FilterRule, refuseExcludedFile } from "./select/filter-rules.ts";
 export { IgnoreFiles, ignoreFileName } from "./select/ignore-files.ts";
 export type { CheckedFilter } from "./select/pattern-slips.ts";
-export { checkedFilter, type SlipGuard, warnIfFutile, warnOnce } from "./select/pattern-slips.ts";
+export { checkedFilter, warnIfFutile, warnOnce } from "./select/pattern-slips.ts";
 export type { PathTest } from "./select/rsync-pattern.ts";
 export { forRsync } from "./select/rsync-pattern.ts";
 export { isDefaultName, Selection } from "./select/selection.ts";

@@ -65,8 +65,12 @@ export class HealthMonitor implements HealthSource {
     // A reader behind a firewall may reach only its sources.
     const isAboutWriters = ({ code }: HealthFinding): boolean =>
       code === "publishing-halted" || code === "host-unreachable";
+    const isCutOff =
+      !this.#epoch.writer &&
+      servers.length < this.#epoch.storage.newest.quorum &&
+      findings.every(({ code }) => code !== "too-few-links" && code !== "ordering-stalled");
     return {
-      hosts: servers.length > 0 ? findings : findings.filter((one) => !isAboutWriters(one)),
+      hosts: isCutOff ? findings.filter((one) => !isAboutWriters(one)) : findings,
       state,
     };
   }

@@ -117,6 +117,7 @@ const conclusionKinds = {
   "link-down": ["warning", "reported"],
   "http-blocked": ["warning", "reported"],
   "clock-wrong": ["warning", "reported"],
+  "update-slow": ["warning", "confirmed"],
   "host-behind": ["warning", "reported"],
   "releases-differ": ["warning", "reported"],
   "protocol-old": ["warning", "confirmed"],
