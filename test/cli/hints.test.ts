@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Argument, Command, CommanderError, type Option } from "commander";
 import { allCommands, commandFor } from "../../src/cli/command-table.ts";
+import { topicText } from "../../src/cli/help.ts";
 import { computed, type Hint, hintsIn, sourceHints, sourceTexts } from "../support/hints.ts";
 
 /** Removes a command's effects, and lets a placeholder in capitals pass for any value. */
@@ -26,6 +27,8 @@ function disarm(command: Command): void {
 
 /** Returns why the real definitions refuse a command. */
 async function parseFault({ words, isMention }: Hint): Promise<string | undefined> {
+  if (words[0] === "help")
+    return words[1] === "COMMAND" || topicText(words[1] ?? "") ? undefined : "no such topic";
   const program = new Command("smalti").enablePositionalOptions();
   (await commandFor(words)?.load())?.(program);
   disarm(program);
@@ -61,6 +64,7 @@ test("that check refuses unknown commands, options and values, and missing argum
 
 /** The commands through which a message of these sources reaches users. The first match counts. */
 const audiences: readonly (readonly [source: RegExp, commands: string])[] = [
+  [/own-signatures|rule-survey/, "publish key"],
   [/^app\/client\/web-root|^cli\/export/, "export"],
   [/^app\/client\/(copy|download)/, "get"],
   [/^app\/(client\/import-run|shared\/import)|^cli\/trees\/import/, "import"],
@@ -89,7 +93,7 @@ test("every option that a message names exists in a command that can print it", 
     ];
     // Whole commands are parsed above, or belong to other programs.
     const prose = text.replace(
-      /\b(smalti|gpg|npm|git|nix|rsync|apt-get|curl|publish) [^;,()]*/g,
+      /\b(smalti|gpg|pacman-key|pip's|npm|git|nix|rsync|apt-get|curl|publish) [^;,()]*/g,
       (command) => (command.startsWith("publish with") ? command : ""),
     );
     const named = prose.match(/(?<= )--[a-z][a-z0-9-]*[a-z0-9]\b/g) ?? [];

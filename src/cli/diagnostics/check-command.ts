@@ -12,7 +12,6 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
-import { fetchListedMirrors } from "../lib/listed-mirrors.ts";
 import { printJson, printLine } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
 import { natural } from "../trees/reading.ts";
@@ -38,9 +37,7 @@ interface CheckFlags extends CommonOptions {
 
 async function check(options: CheckFlags): Promise<void> {
   const { trust, client } = await openClient(options, (known) => advanceTrust(known, options));
-  const others = (
-    await Promise.all([hostsToShow(options, trust), fetchListedMirrors(trust)])
-  ).flat();
+  const others = await hostsToShow(options, trust);
   const {
     height,
     silent,

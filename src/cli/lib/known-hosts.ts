@@ -72,7 +72,7 @@ export async function withPrivateFindings(
   );
   if (writer === undefined) return findings;
   const { name } = writer;
-  if (report === undefined)
+  if (report?.nodeKey !== writer.nodeKey)
     return bySeverity([
       ...findings,
       conclusion(

@@ -17,10 +17,12 @@ describe("syncing a log or guard file", () => {
   /** How long a sync takes, by a clock that only syncs advance. */
   let diskMs: number;
   let nowMs: number;
-  const { now } = performance;
+  let now: () => number;
 
   beforeEach(async () => {
     [directSyncs, diskMs, nowMs] = [0, 0, 0];
+    // While this file loads, a test of another one may have mocked the clock.
+    now = performance.now;
     performance.now = () => nowMs;
     fs.fdatasyncSync = (fd) => {
       directSyncs++;

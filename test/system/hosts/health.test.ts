@@ -169,8 +169,13 @@ const faults: readonly Row[] = [
     false,
     async () => {
       const cure = await refuse(/\/v1\/blobs?\b/)();
-      const published = publish("kept", 400_000, "--from", net.host("w3").http);
-      return (next) => Promise.all([cure(next), published]);
+      // The cure restarts w3, which may end this run.
+      const first = Promise.allSettled([publish("kept", 400_000, "--from", net.host("w3").http)]);
+      return async (next) => {
+        await cure(next);
+        await first;
+        await net.must("publish", net.at("kept"), "kept");
+      };
     },
   ],
   ["a writer's disk is full", "disk-full", /^w3: .*add space/, false, fill("w3")],
@@ -227,6 +232,14 @@ const faults: readonly Row[] = [
     async () => {
       const undo = await set("r0", async () => ({ replication: { bwlimit_in: "20K" } }))();
       await publish("slow", 6_000_000);
+      const { stdout } = await net.run(
+        "check",
+        "--from",
+        net.host("r0").http,
+        "--state",
+        net.at("new-state"),
+      );
+      assert.match(stdout, /host-behind/, "it is not compared with itself");
       return undo;
     },
   ],

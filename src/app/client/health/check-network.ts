@@ -4,8 +4,9 @@ import type { FileAvailability } from "../audit/index.ts";
 import { sampleAvailability } from "../audit/index.ts";
 import { type EpochTrust, type MirrorClient, NoHonestServerError } from "../verify/index.ts";
 import { checkpointFindings } from "./checkpoint-findings.ts";
+import { fetchListedMirrors } from "./listed-mirrors.ts";
 import { observeHosts } from "./observe-hosts.ts";
-import { coded, probed, stateFindings } from "./state-findings.ts";
+import { coded, probed, stateFindings, unreported } from "./state-findings.ts";
 import type { Reason } from "./waiting.ts";
 
 /** A view change may take this long, milliseconds. */
@@ -14,7 +15,7 @@ const settleMs = 12_000;
 interface CheckOptions {
   readonly trust: EpochTrust;
   readonly client: MirrorClient;
-  /** Hosts to check besides the writers. */
+  /** Hosts to check besides the writers and the mirrors that they list. */
   readonly others: readonly string[];
   /** The number of random files to look for on each writer. */
   readonly sample: number;
@@ -39,8 +40,9 @@ export async function checkNetwork({
     if (!(error instanceof NoHonestServerError)) throw error;
     return undefined;
   });
+  const listed = await fetchListedMirrors(trust);
   const hosts = await observeHosts(trust, {
-    others,
+    others: [...others, ...listed.urls],
     mode: "probe",
     settleMs,
     height: head?.height,
@@ -79,23 +81,19 @@ export async function checkNetwork({
     `no server proves height ${height}`,
     "compare your genesis with that of the writers, or omit --from",
   );
-  const lies = [...new Set(client.lies.map(({ server }) => server))].map((server) =>
-    conclusion(
-      "response-invalid",
-      `${server} is convicted, or sent a response that does not verify`,
-      "on that host, run: smalti fsck; or stop using it",
-      server,
-    ),
-  );
+  const silent = network.writers
+    .filter((_, i) => hosts.writers[i]?.report === undefined)
+    .map(({ name }) => name);
   return {
     height,
-    silent: network.writers
-      .filter((_, i) => hosts.writers[i]?.report === undefined)
-      .map(({ name }) => name),
+    silent,
     findings: bySeverity([
       ...(head === undefined && height > 0 ? [unproven] : []),
       ...hosts.findings,
-      ...lies,
+      ...lieFindings(client),
+      ...listed.silent
+        .filter((name) => !silent.includes(name))
+        .map((name) => unreported(name, "its mirrors")),
       ...deeper.flat(),
     ]),
   };
@@ -131,4 +129,15 @@ function sampleFindings(
       name,
     ),
   ];
+}
+
+function lieFindings(client: MirrorClient): readonly HealthFinding[] {
+  return [...new Set(client.lies.map(({ server }) => server))].map((server) =>
+    conclusion(
+      "response-invalid",
+      `${server} is convicted, or sent a response that does not verify`,
+      "on that host, run: smalti fsck; or stop using it",
+      server,
+    ),
+  );
 }

@@ -5,6 +5,7 @@
 
 export { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causality.ts";
 export { checkNetwork } from "./check-network.ts";
+export { fetchListedMirrors } from "./listed-mirrors.ts";
 export { describeRefusedRelease } from "./lost-releases.ts";
 export type { ObservedHosts } from "./observe-hosts.ts";
 export { observeHosts } from "./observe-hosts.ts";

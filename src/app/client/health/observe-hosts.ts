@@ -39,7 +39,7 @@ export interface ObserveOptions {
   readonly mode: "known" | "probe";
   /** How long to wait for findings to pass that may be transient. */
   readonly settleMs?: number;
-  /** A certified height. Default: the highest that more than f writers report. */
+  /** A certified height. A higher one counts if more than f writers report it. */
   readonly height?: number | undefined;
   /** Returns the status of a host that needs no request. */
   readonly local?: (url: string) => Promise<unknown> | undefined;
@@ -58,8 +58,9 @@ export async function observeHosts(
   options: ObserveOptions,
 ): Promise<ObservedHosts> {
   const endMs = performance.now() + (options.settleMs ?? 0);
-  for (let { height } = options; ; await sleep(pollMs)) {
-    const observed = await observeOnce(trust.network, { ...options, height });
+  // Hosts have to reach the height of the first round only.
+  for (let height: number | undefined; ; await sleep(pollMs)) {
+    const observed = await observeOnce(trust.network, options, height);
     height = observed.height;
     if (
       performance.now() >= endMs ||
@@ -75,7 +76,11 @@ export async function observeHosts(
   }
 }
 
-async function observeOnce(network: Network, options: ObserveOptions): Promise<ObservedHosts> {
+async function observeOnce(
+  network: Network,
+  options: ObserveOptions,
+  target: number | undefined,
+): Promise<ObservedHosts> {
   const urls = network.writers.map(({ http }) => http.replace(/\/+$/, ""));
   const rest = [...new Set(options.others)].filter((url) => !urls.includes(url));
   const others: HostObservation[] = [];
@@ -89,7 +94,11 @@ async function observeOnce(network: Network, options: ObserveOptions): Promise<O
     ({ report }, i) => report?.nodeKey === network.writers[i]?.nodeKey,
   );
   const heights = present.map(({ report }) => report?.height ?? 0).sort((a, b) => b - a);
-  const observed = { writers, others, height: options.height ?? heights[network.faults.f] ?? 0 };
+  const observed = {
+    writers,
+    others,
+    height: target ?? Math.max(options.height ?? 0, heights[network.faults.f] ?? 0),
+  };
   return {
     ...observed,
     servers: present.map(({ url }) => url),

@@ -38,6 +38,15 @@ export function probed(
   ]);
 }
 
+/** The finding about a writer that is up, but has failed one request. */
+export const unreported = (name: string, subject: string): HealthFinding =>
+  conclusion(
+    "not-probed",
+    `${name} did not report ${subject}`,
+    "see the log of that host, and check again",
+    name,
+  );
+
 /** Finds what is wrong in the replicated state. `servers` are the writers that respond. */
 export async function stateFindings(
   trust: EpochTrust,
@@ -72,12 +81,7 @@ export async function stateFindings(
     ...coded("update-slow", slowUpdates(waiting)),
     ...[...waiting.writers].flatMap(([name, report], i) =>
       report === undefined && servers.includes(network.writers[i]?.http.replace(/\/+$/, "") ?? "")
-        ? conclusion(
-            "not-probed",
-            `${name} did not report its pending updates`,
-            "see the log of that host, and check again",
-            name,
-          )
+        ? unreported(name, "its pending updates")
         : [],
     ),
     ...coded("signatures-missing", unsignedFiles(waiting, enough)),

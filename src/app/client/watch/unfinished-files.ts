@@ -52,7 +52,7 @@ export class UnfinishedFiles {
       .map((path) => relative(root, realPath(path)));
     this.#own = [...named.filter(Boolean), ...(await filesOpenForWriting(root, "self"))];
     for (const path of this.#own)
-      this.#warn(`${JSON.stringify(path)} is not published, because smalti writes it`);
+      this.#warn(`${JSON.stringify(path)} is not published, because this command writes it`);
   }
 
   /** Whether a change of this path is no reason to publish, or to wait. */

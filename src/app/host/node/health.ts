@@ -3,7 +3,7 @@ import { observeHosts, stateFindings } from "../../client/health/index.ts";
 import { EpochTrust } from "../../client/verify/index.ts";
 import type { HostStatus } from "../../shared/api/index.ts";
 import type { HealthFinding, HostHealth } from "../../shared/health/index.ts";
-import { kindOfSymptom } from "../../shared/health/index.ts";
+import { conclusion, kindOfSymptom } from "../../shared/health/index.ts";
 import type { HealthSource } from "../gateway/index.ts";
 import { CachedTask, storeAccessError, WriterProbe } from "../monitor/index.ts";
 import type { FeatureLookup } from "./feature.ts";
@@ -70,7 +70,16 @@ export class HealthMonitor implements HealthSource {
       servers.length < this.#epoch.storage.newest.quorum &&
       findings.every(({ code }) => code !== "too-few-links" && code !== "ordering-stalled");
     return {
-      hosts: isCutOff ? findings.filter((one) => !isAboutWriters(one)) : findings,
+      hosts: isCutOff
+        ? [
+            ...findings.filter((one) => !isAboutWriters(one)),
+            conclusion(
+              "not-probed",
+              `this host reaches only ${servers.length} of the writers`,
+              "on a writer, run: smalti check",
+            ),
+          ]
+        : findings,
       state,
     };
   }

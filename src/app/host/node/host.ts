@@ -214,10 +214,7 @@ class Host {
     await new LocalHostFiles(home.directory, genesis.group)
       .write(hops, this.#localUrl())
       .catch((error: unknown) =>
-        log.info(
-          { reason: String(error) },
-          "cannot record the committee for commands; they may need --from",
-        ),
+        log.info({ reason: String(error) }, "cannot record the committee for commands"),
       );
   }
 
