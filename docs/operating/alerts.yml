@@ -85,7 +85,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run smalti check there for the evidence and the cure"
       - alert: SmaltiWarning
-        expr: max without (severity) (smalti_finding{severity="warning"}) > 0
+        expr: max without (severity) (smalti_finding{severity=~"warning|unknown"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -86,6 +86,8 @@ function printReport(
   printLine(headlines[verdict]);
   for (const finding of findings) printLine(findingText(finding));
   printLine(
-    pc.dim("not checked: backups on other machines, and readers that the writers do not list"),
+    pc.dim(
+      "not checked: uploads through a proxy, backups on other machines, unlisted readers, and the content of readers (see: smalti audit)",
+    ),
   );
 }

@@ -110,7 +110,11 @@ export class DiskBudget implements BlobSpace {
     } catch (error) {
       // The content may come from a peer, which chooses the codes of its errors, but cannot name a system call.
       const { code = "", syscall } = (error ?? {}) as NodeJS.ErrnoException;
-      if (syscall && syscall !== "connect" && /^E(IO|ROFS|ACCES|PERM|DQUOT|FBIG)$/.test(code))
+      if (
+        syscall &&
+        syscall !== "connect" &&
+        /^E(IO|ROFS|ACCES|PERM|DQUOT|FBIG|[MN]FILE|STALE|NOTDIR|XDEV)$/.test(code)
+      )
         this.#failure = { code, atMs: performance.now() };
       throw error;
     } finally {

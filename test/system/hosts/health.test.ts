@@ -193,6 +193,16 @@ const faults: readonly Row[] = [
     },
   ],
   [
+    "a clean-up has removed a directory",
+    "store-incomplete",
+    /^w1: .*partial.*restart/,
+    false,
+    () => {
+      rmSync(net.at("w1/data/blobs/partial"), { recursive: true });
+      return () => net.restart("w1");
+    },
+  ],
+  [
     "a volume is read-only",
     "store-unwritable",
     /^w1: .*EROFS.*remount/,

@@ -62,17 +62,15 @@ export async function observeHosts(
   for (let height: number | undefined; ; await sleep(pollMs)) {
     const observed = await observeOnce(trust.network, options, height);
     height = observed.height;
-    if (
-      performance.now() >= endMs ||
-      !observed.findings.some(({ code }) => transientCodes.includes(code))
-    )
-      return observed;
-    const ahead = observed.writers.filter(
-      ({ report }) => (report?.epoch ?? 0) > trust.network.epoch,
-    );
+    const { epoch } = trust.network;
+    const ahead = observed.writers.filter(({ report }) => (report?.epoch ?? 0) > epoch);
     await Promise.allSettled(
       ahead.map(({ url }) => trust.advance(url, { timeoutMs: timeoutsMs.known })),
     );
+    const mayPass =
+      performance.now() < endMs &&
+      observed.findings.some(({ code }) => transientCodes.includes(code));
+    if (!mayPass && trust.network.epoch === epoch) return observed;
   }
 }
 

@@ -17,7 +17,7 @@ export async function storeAccessError(directory: string, depth = 0): Promise<st
     );
     return errors.find(Boolean);
   } catch (error) {
-    // A collection may have removed it. An absent volume has a symptom of its own.
+    // A collection may have removed it. `StoreParts` knows what must exist.
     return /^(ENOENT|ENOTDIR)$/.test(codeOf(error)) ? undefined : codeOf(error);
   }
 }

@@ -2,17 +2,17 @@ import type { ObservedHosts } from "../../client/health/index.ts";
 import { observeHosts, stateFindings } from "../../client/health/index.ts";
 import { EpochTrust } from "../../client/verify/index.ts";
 import type { HostStatus } from "../../shared/api/index.ts";
-import type { HealthFinding, HostHealth } from "../../shared/health/index.ts";
+import type { HealthFinding, HostHealth, Symptom } from "../../shared/health/index.ts";
 import { conclusion, kindOfSymptom } from "../../shared/health/index.ts";
 import type { HealthSource } from "../gateway/index.ts";
-import { CachedTask, storeAccessError, WriterProbe } from "../monitor/index.ts";
+import { CachedTask, StoreParts, storeAccessError, WriterProbe } from "../monitor/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import type { EpochContext } from "./roles/roles.ts";
 import { hostStatus } from "./status.ts";
 import { progressSymptoms, upkeepSymptoms } from "./symptoms.ts";
 
 /** How long a host reuses what it has found out, milliseconds. */
-const validMs = { hosts: 5000, state: 30_000, access: 1000 };
+const validMs = { hosts: 5000, state: 30_000, store: 1000 };
 
 /** The health of a host in one epoch, and its view of the network. It does nothing until it is asked. */
 export class HealthMonitor implements HealthSource {
@@ -20,9 +20,8 @@ export class HealthMonitor implements HealthSource {
   readonly #use: FeatureLookup;
   readonly #probe: WriterProbe | undefined;
   readonly #hosts = new CachedTask(validMs.hosts, () => this.#observe());
-  readonly #access = new CachedTask(validMs.access, () =>
-    storeAccessError(this.#epoch.host.home.dataDirectory),
-  );
+  readonly #parts: StoreParts;
+  readonly #store = new CachedTask(validMs.store, () => this.#storeSymptoms());
   readonly #state = new CachedTask(validMs.state, async () =>
     stateFindings(this.#trust(), (await this.#hosts.get()).servers, { isPatient: false }),
   );
@@ -30,6 +29,7 @@ export class HealthMonitor implements HealthSource {
   constructor(epoch: EpochContext, use: FeatureLookup) {
     this.#epoch = epoch;
     this.#use = use;
+    this.#parts = new StoreParts(epoch.host.home);
     const peers = epoch.storage.network.writers.filter(
       ({ nodeKey }) => nodeKey !== epoch.host.nodeKey.publicKey,
     );
@@ -42,10 +42,8 @@ export class HealthMonitor implements HealthSource {
   } = {}): Promise<HostStatus & { readonly health: HostHealth }> {
     const isOrdered = !probes || (await this.#probe?.run()) !== false;
     const upkeep = await upkeepSymptoms(this.#epoch, this.#use, { isPrivate });
-    const error = (await this.#access.get()) ?? this.#epoch.storage.store.blobs.space.writeError;
-    const symptoms = [...progressSymptoms(this.#epoch, this.#use)];
-    if (error !== undefined)
-      symptoms.push({ code: "store-unwritable", evidence: `cannot write to its store (${error})` });
+    const store = await this.#store.get();
+    const symptoms = [...progressSymptoms(this.#epoch, this.#use), ...store];
     const isStalled = this.#probe?.noticeStall() === true || !isOrdered;
     if (isStalled && !symptoms.some((one) => kindOfSymptom(one).stopsVotes))
       symptoms.push({ code: "ordering-stalled", evidence: "its messages are not being ordered" });
@@ -92,6 +90,18 @@ export class HealthMonitor implements HealthSource {
       usedShare: use ? 1 - use.freeBytes / use.totalBytes : Number.NaN,
       ...metrics.traffic.totals,
     };
+  }
+
+  async #storeSymptoms(): Promise<readonly Symptom[]> {
+    const { host, storage } = this.#epoch;
+    const missing = this.#parts.findMissing().join(", ");
+    if (missing !== "")
+      return [{ code: "store-incomplete", evidence: `gone since its start: ${missing}` }];
+    const error =
+      (await storeAccessError(host.home.dataDirectory)) ?? storage.store.blobs.space.writeError;
+    return error
+      ? [{ code: "store-unwritable", evidence: `cannot write to its store (${error})` }]
+      : [];
   }
 
   #trust(): EpochTrust {

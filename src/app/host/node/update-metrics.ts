@@ -22,7 +22,9 @@ export async function updateFindings(
     gateway.health.findings().then(
       ({ hosts, state }) => {
         last.findings = [...hosts, ...state].filter(
-          (one) => isConclusionCode(one.code) && (one.host ?? name) === name,
+          (one) =>
+            isConclusionCode(one.code) &&
+            ((one.host ?? name) === name || one.code === "host-unreachable"),
         );
       },
       (error: unknown) => host.log.warn({ reason: String(error) }, "cannot assess the network"),

@@ -43,6 +43,10 @@ const backUp = "back up config/ of that host, and record it there: touch config/
 /** What a host can report about itself. The cure is never the host's own text. */
 const symptomKinds = {
   "disk-full": { stopsVotes: true, cure: `${addSpace}; mount a volume that is absent` },
+  "store-incomplete": {
+    stopsVotes: true,
+    cure: "on that host, mount or restore what is gone, and restart it; if it is the only writer, first copy its trees: smalti get TREE",
+  },
   "store-unwritable": {
     stopsVotes: true,
     cure: "on that host, give its user write access to all of data/, or repair or remount that volume",
