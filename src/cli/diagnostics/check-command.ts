@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { checkNetwork } from "../../app/client/health/index.ts";
 import type { HealthFinding, HealthVerdict } from "../../app/shared/health/index.ts";
-import { healthVerdict } from "../../app/shared/health/index.ts";
+import { bySeverity, healthVerdict } from "../../app/shared/health/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
@@ -11,7 +11,7 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
+import { hostsToShow, unreadableHomes, withPrivateFindings } from "../lib/known-hosts.ts";
 import { printJson, printLine } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
 import { natural } from "../trees/reading.ts";
@@ -43,7 +43,11 @@ async function check(options: CheckFlags): Promise<void> {
     silent,
     findings: found,
   } = await checkNetwork({ trust, client, others, sample: options.sample });
-  const findings = await withPrivateFindings(found, options, trust);
+  const findings = await withPrivateFindings(
+    bySeverity([...found, ...(await unreadableHomes(options))]),
+    options,
+    trust,
+  );
   const verdict = healthVerdict(findings);
   const ok = options.strict === true ? verdict === "healthy" : verdict !== "failing";
   if (options.output === "json") {

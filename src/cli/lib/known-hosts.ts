@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { Config } from "../../app/host/config/index.ts";
@@ -11,6 +12,7 @@ import {
   observation,
   symptomFinding,
 } from "../../app/shared/health/index.ts";
+import { hasCode } from "../../core/base/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
 import { callAdminPort } from "./admin-port.ts";
@@ -91,4 +93,28 @@ export async function withPrivateFindings(
     ...findings.filter(({ host, code }) => host !== name || !own.some((one) => one.code === code)),
     ...own,
   ]);
+}
+
+/** Reports the homes, this one or those of a testnet, whose hosts are left out because their settings cannot be read. */
+export async function unreadableHomes(options: CommonOptions): Promise<readonly HealthFinding[]> {
+  const home = homeDirectory(options);
+  const homes = ["", ...(await readdir(home).catch(() => []))].map((name) => join(home, name));
+  const findings = homes
+    .filter((one) => existsSync(join(one, "config")))
+    .map((one) =>
+      loadConfig(one).then(
+        () => [],
+        (error: Error) =>
+          hasCode(error, "CONFIG_MISSING")
+            ? []
+            : [
+                conclusion(
+                  "not-probed",
+                  `the host of ${one} was not checked: ${error.message}`,
+                  "correct that, or run this command as the user of that host",
+                ),
+              ],
+      ),
+    );
+  return (await Promise.all(findings)).flat();
 }

@@ -203,6 +203,18 @@ const faults: readonly Row[] = [
     },
   ],
   [
+    "a writer's keys were moved away",
+    "store-incomplete",
+    /^w1: .*signing keys.*restore/,
+    false,
+    () => {
+      const keys = net.at("w1/config/keys");
+      const names = readdirSync(keys).filter((name) => name.endsWith("cosign.json"));
+      for (const name of names) renameSync(`${keys}/${name}`, net.at(name));
+      return () => names.map((name) => renameSync(net.at(name), `${keys}/${name}`));
+    },
+  ],
+  [
     "a volume is read-only",
     "store-unwritable",
     /^w1: .*EROFS.*remount/,

@@ -30,6 +30,7 @@ const transientCodes: readonly FindingCode[] = [
   "host-behind",
   "registers-missing",
   "content-damaged",
+  "store-incomplete",
 ];
 
 /** Whom to ask besides the writers, and how. */

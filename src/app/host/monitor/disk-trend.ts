@@ -1,3 +1,6 @@
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { diskSpace } from "../../../io/files/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import { every } from "../../shared/async/index.ts";
 
@@ -53,4 +56,13 @@ export class DiskTrend implements Service {
       freeBytes < Math.min(low.share * totalBytes, low.bytes) || (daysLeft ?? low.days) < low.days;
     return { freeBytes, totalBytes, daysLeft, isLow };
   }
+}
+
+/** Measures the volume of a store that has the least space left. */
+export function fullestVolume(dataDirectory: string): Pick<DiskUse, "freeBytes" | "totalBytes"> {
+  return ["log", "blobs/large", "blobs/packs"]
+    .map((part) => join(dataDirectory, part))
+    .filter((path) => existsSync(path))
+    .map((path) => diskSpace(path))
+    .reduce((a, b) => (b.freeBytes < a.freeBytes ? b : a), diskSpace(dataDirectory));
 }

@@ -6,7 +6,7 @@
 export { backupSymptoms } from "./backup-age.ts";
 export { CachedTask } from "./cached-task.ts";
 export type { DiskUse } from "./disk-trend.ts";
-export { DiskTrend } from "./disk-trend.ts";
+export { DiskTrend, fullestVolume } from "./disk-trend.ts";
 export { storeAccessError } from "./store-access.ts";
 export { StoreParts } from "./store-parts.ts";
 export { WriterProbe } from "./writer-probe.ts";

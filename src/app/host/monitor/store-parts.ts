@@ -17,26 +17,31 @@ interface Directories {
   readonly directory: string;
   readonly dataDirectory: string;
   readonly keysDirectory: string;
+  readonly configFile: string;
+  readonly genesisFile: string;
 }
 
 /** Notices parts of a home that vanish under a running host. Its open files would hide that until the next start. */
 export class StoreParts {
   readonly #home: Directories;
+  readonly #dataParts: readonly string[];
   /** The paths that were present. Bound: a constant. */
   readonly #seen = new Set<string>();
 
-  constructor(home: Directories) {
+  /** `ofEpoch`: more parts of the data directory. */
+  constructor(home: Directories, ofEpoch: readonly string[]) {
+    this.#dataParts = [...dataParts, ...ofEpoch];
     this.#home = home;
     this.findMissing();
   }
 
   /** Returns names that reveal no absolute path. */
   findMissing(): readonly string[] {
-    const { directory, dataDirectory, keysDirectory } = this.#home;
-    const key = join(keysDirectory, "node.json");
+    const { directory, dataDirectory, keysDirectory, configFile, genesisFile } = this.#home;
+    const files = [join(keysDirectory, "node.json"), configFile, genesisFile];
     const parts = [
-      ...dataParts.map((part) => ({ name: `data/${part}`, path: join(dataDirectory, part) })),
-      { name: relative(directory, key), path: key },
+      ...this.#dataParts.map((part) => ({ name: `data/${part}`, path: join(dataDirectory, part) })),
+      ...files.map((path) => ({ name: relative(directory, path), path })),
     ];
     return parts.flatMap(({ name, path }) => {
       if (!isPresent(path)) return this.#seen.has(path) ? name : [];

@@ -1,12 +1,15 @@
+import { codeOf } from "../../../core/base/index.ts";
 import type { ObservedHosts } from "../../client/health/index.ts";
 import { observeHosts, stateFindings } from "../../client/health/index.ts";
 import { EpochTrust } from "../../client/verify/index.ts";
 import type { HostStatus } from "../../shared/api/index.ts";
 import type { HealthFinding, HostHealth, Symptom } from "../../shared/health/index.ts";
 import { conclusion, kindOfSymptom } from "../../shared/health/index.ts";
+import { loadRoleKeys } from "../committee/index.ts";
 import type { HealthSource } from "../gateway/index.ts";
 import { CachedTask, StoreParts, storeAccessError, WriterProbe } from "../monitor/index.ts";
 import type { FeatureLookup } from "./feature.ts";
+import { guardFileName } from "./host-context.ts";
 import type { EpochContext } from "./roles/roles.ts";
 import { hostStatus } from "./status.ts";
 import { progressSymptoms, upkeepSymptoms } from "./symptoms.ts";
@@ -29,7 +32,11 @@ export class HealthMonitor implements HealthSource {
   constructor(epoch: EpochContext, use: FeatureLookup) {
     this.#epoch = epoch;
     this.#use = use;
-    this.#parts = new StoreParts(epoch.host.home);
+    const { network } = epoch.storage;
+    this.#parts = new StoreParts(
+      epoch.host.home,
+      epoch.writer ? [guardFileName(network), `registers/${network.group.slice(0, 16)}/`] : [],
+    );
     const peers = epoch.storage.network.writers.filter(
       ({ nodeKey }) => nodeKey !== epoch.host.nodeKey.publicKey,
     );
@@ -93,8 +100,17 @@ export class HealthMonitor implements HealthSource {
   }
 
   async #storeSymptoms(): Promise<readonly Symptom[]> {
-    const { host, storage } = this.#epoch;
-    const missing = this.#parts.findMissing().join(", ");
+    const { host, storage, writer } = this.#epoch;
+    const member =
+      writer && storage.network.writers.find(({ nodeKey }) => nodeKey === host.nodeKey.publicKey);
+    // The next start loads them in the same way.
+    const keys =
+      member &&
+      (await loadRoleKeys(member, host.home.keysDirectory).then(
+        () => [],
+        (error: unknown) => [`usable signing keys (${codeOf(error)})`],
+      ));
+    const missing = [...this.#parts.findMissing(), ...(keys ?? [])].join(", ");
     if (missing !== "")
       return [{ code: "store-incomplete", evidence: `gone since its start: ${missing}` }];
     const error =

@@ -5,7 +5,6 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { LogWitness } from "../../../core/log-witness/index.ts";
 import {
-  diskSpace,
   type LoadedKey,
   type Lock,
   loadKeyFile,
@@ -28,7 +27,7 @@ import {
   refuseUnreadableGenesis,
 } from "../config/index.ts";
 import { Neighbours } from "../discovery/index.ts";
-import { DiskTrend } from "../monitor/index.ts";
+import { DiskTrend, fullestVolume } from "../monitor/index.ts";
 import { RegisterService } from "../register-service/index.ts";
 import type { StorageBackend } from "../store/index.ts";
 import {
@@ -133,7 +132,7 @@ export async function openHostContext(
       auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
     }),
     pinnedData,
-    disk: new DiskTrend(() => diskSpace(home.dataDirectory)),
+    disk: new DiskTrend(() => fullestVolume(home.dataDirectory)),
     startedMs: performance.now(),
     tickets: new Tickets(),
     bandwidth: createBandwidth(config.replication.bwlimit_in, config.replication.bwlimit_out),
@@ -278,7 +277,7 @@ async function migrate({ home, log }: HostContext, genesisNetwork: Network): Pro
 }
 
 /** Name of the guard file (the last-signed record). Each epoch of each group has its own, because positions restart. */
-function guardFileName(network: EpochPosition["network"]): string {
+export function guardFileName(network: EpochPosition["network"]): string {
   const { group, epoch, parent }: GroupEpoch & Pick<EpochPosition["network"], "parent"> = network;
   if (epoch > 0) return `guard-${group.slice(0, 16)}-${epoch}`;
   return parent === undefined ? "guard" : `guard-${group.slice(0, 16)}`;

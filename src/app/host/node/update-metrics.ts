@@ -24,7 +24,7 @@ export async function updateFindings(
         last.findings = [...hosts, ...state].filter(
           (one) =>
             isConclusionCode(one.code) &&
-            ((one.host ?? name) === name || one.code === "host-unreachable"),
+            ((one.host ?? name) === name || /^host-(unreachable|mismatch)/.test(one.code)),
         );
       },
       (error: unknown) => host.log.warn({ reason: String(error) }, "cannot assess the network"),
