@@ -136,6 +136,11 @@ describe("outside witnesses cosign the log of a sole writer", () => {
     b.behindS = 1800;
     const second = await publish("second");
     await cosignedBy(a, b);
+    await until(
+      async () => /dated 1\d{3} s ago/.test((await rows())[1]?.problem ?? ""),
+      30_000,
+      "its clock is reported",
+    );
     b.behaviour = "fails";
     const third = await publish("third");
     await cosignedBy(a);

@@ -1,7 +1,7 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { defined, toBase64 } from "../../../core/base/index.ts";
-import { consistencyProof, readNote, type Verifier } from "../../../core/crypto/index.ts";
+import { consistencyProof, leaseOf, readNote, type Verifier } from "../../../core/crypto/index.ts";
 import {
   findCosignature,
   type LogWitness,
@@ -69,7 +69,15 @@ export class CheckpointPusher {
 
   get row(): LogWitnessRow {
     const { name, key } = this.#witness;
-    return { ...this.#cosigned, name, key, problem: this.#problem };
+    return { ...this.#cosigned, name, key, problem: this.#problem ?? this.#timeProblem() };
+  }
+
+  /** Clients judge a cosignature by its time, which the witness chooses. */
+  #timeProblem(): string | undefined {
+    if (this.#cosigned === undefined) return undefined;
+    const ageMs = Date.now() - 1000 * leaseOf(this.#cosigned.checkpoint, 1);
+    if (ageMs > -renewMs && ageMs < 3 * renewMs + this.#deps.minIntervalMs) return undefined;
+    return `its last cosignature is dated ${Math.round(Math.abs(ageMs) / 1000)} s ${ageMs > 0 ? "ago" : "ahead"}; compare its clock with that of this host`;
   }
 
   /** Loads the stored cosignature. The next request replaces a missing or damaged one. */

@@ -13,6 +13,8 @@ import type { Writer } from "./roles/writer.ts";
 
 /** A lease is stale after this many of its intervals, and no earlier than this, seconds. */
 const staleLease = { intervals: 5, minS: 300 };
+/** The time of the order may be this far ahead of a writer's clock, seconds. */
+const aheadMaxS = 300;
 const countedSuspectsMax = 100;
 
 /** Yields what keeps a host from following or voting, the most urgent first. */
@@ -92,6 +94,12 @@ export async function upkeepSymptoms(
     symptoms.push({
       code: "state-stale",
       evidence: `by its clock, a quorum last confirmed its state ${ageS} s ago`,
+    });
+  const aheadS = Math.round(((writer?.state.tsMs ?? 0) - Date.now()) / 1000);
+  if (aheadS > aheadMaxS)
+    symptoms.push({
+      code: "time-ahead",
+      evidence: `the network's time is ${aheadS} s ahead of its clock, and new signatures carry that time`,
     });
   const failing = use(logWitnessFeature).rows.flatMap(({ name, problem }) =>
     problem ? `the log witness ${name} has not cosigned: ${problem}` : [],

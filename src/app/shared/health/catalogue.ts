@@ -92,8 +92,11 @@ const symptomKinds = {
   "state-stale": {
     cure: "if the writers are healthy, correct the clock of that host, or list a current host in its [sync] from",
   },
+  "time-ahead": {
+    cure: "synchronise the clock of that host; if it is right, wait that long, since the network's time never goes back",
+  },
   "witness-failing": {
-    cure: "start the witness, or correct its line in the file of [log_witnesses] policy",
+    cure: "start the witness, or correct its clock, or its line in the file of [log_witnesses] policy",
   },
   "backup-outdated": { cure: backUp },
   "backup-unknown": { severity: "note", cure: backUp },
