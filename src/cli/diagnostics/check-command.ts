@@ -11,7 +11,7 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { hostsToShow, unreadableHomes, withPrivateFindings } from "../lib/known-hosts.ts";
+import { homeFindings, hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
 import { printJson, printLine } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
 import { natural } from "../trees/reading.ts";
@@ -44,7 +44,7 @@ async function check(options: CheckFlags): Promise<void> {
     findings: found,
   } = await checkNetwork({ trust, client, others, sample: options.sample });
   const findings = await withPrivateFindings(
-    bySeverity([...found, ...(await unreadableHomes(options))]),
+    bySeverity([...found, ...(await homeFindings(options))]),
     options,
     trust,
   );

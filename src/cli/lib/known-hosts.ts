@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { Config } from "../../app/host/config/index.ts";
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
-import { privateHealthEndpoint } from "../../app/shared/api/index.ts";
+import { call, privateHealthEndpoint, statusEndpoint } from "../../app/shared/api/index.ts";
 import type { HealthFinding } from "../../app/shared/health/index.ts";
 import {
   bySeverity,
@@ -95,15 +95,15 @@ export async function withPrivateFindings(
   ]);
 }
 
-/** Reports the homes, this one or those of a testnet, whose hosts are left out because their settings cannot be read. */
-export async function unreadableHomes(options: CommonOptions): Promise<readonly HealthFinding[]> {
+/** Reports the homes, this one or those of a testnet, whose hosts are left out: their settings cannot be read, or another host has their port. */
+export async function homeFindings(options: CommonOptions): Promise<readonly HealthFinding[]> {
   const home = homeDirectory(options);
   const homes = ["", ...(await readdir(home).catch(() => []))].map((name) => join(home, name));
   const findings = homes
     .filter((one) => existsSync(join(one, "config")))
     .map((one) =>
       loadConfig(one).then(
-        () => [],
+        (config) => portFindings(one, config),
         (error: Error) =>
           hasCode(error, "CONFIG_MISSING")
             ? []
@@ -117,4 +117,23 @@ export async function unreadableHomes(options: CommonOptions): Promise<readonly 
       ),
     );
   return (await Promise.all(findings)).flat();
+}
+
+/** The committee identifies writers. A host that does not respond has a finding already. */
+async function portFindings(home: string, config: Config): Promise<readonly HealthFinding[]> {
+  if (config.role === "writer") return [];
+  const url = listenUrl(config);
+  const [key, status] = await Promise.all([
+    loadKeyFile(join(homeOf(home, config).keysDirectory, "node.json"), "node"),
+    call(url, statusEndpoint, {}, { timeoutMs: 3000 }),
+  ]).catch(() => []);
+  if (status?.nodeKey === key?.publicKey) return [];
+  return [
+    conclusion(
+      "host-mismatch",
+      `${url} is not the host of ${home}, but another one`,
+      "give one of them another [http] listen, and run: smalti start",
+      url,
+    ),
+  ];
 }

@@ -5,6 +5,7 @@ import { sampleAvailability } from "../audit/index.ts";
 import { type EpochTrust, type MirrorClient, NoHonestServerError } from "../verify/index.ts";
 import { checkpointFindings } from "./checkpoint-findings.ts";
 import { fetchListedMirrors } from "./listed-mirrors.ts";
+import { lostHeights } from "./lost-heights.ts";
 import { observeHosts } from "./observe-hosts.ts";
 import { coded, probed, stateFindings, unreported } from "./state-findings.ts";
 import type { Reason } from "./waiting.ts";
@@ -74,6 +75,7 @@ export async function checkNetwork({
           "checkpoints",
           checkpointFindings(network).then((found) => coded("checkpoint-uncertified", found)),
         ),
+    probed("the heights of readers", lostHeights(trust, hosts)),
     probed("content", sampleCopies()),
   ]);
   const unproven = conclusion(

@@ -106,6 +106,7 @@ const symptomKinds = {
 const conclusionKinds = {
   "publishing-halted": ["problem", "confirmed"],
   "height-unserved": ["problem", "confirmed"],
+  "heights-lost": ["problem", "verified"],
   "state-unproven": ["problem", "verified"],
   "checkpoint-uncertified": ["problem", "confirmed"],
   "content-at-risk": ["problem", "confirmed"],
