@@ -24,4 +24,7 @@ export async function storeAccessError(directory: string, depth = 0): Promise<st
 
 /** A volume may also hold `lost+found`, snapshots and an operator's files. */
 const isOwn = (name: string, depth: number): boolean =>
-  (depth === 0 ? /^(blobs|log|state|epochs|certificates|registers)$/ : /^[a-z0-9]+$/).test(name);
+  (depth === 0
+    ? /^(blobs|log|state|epochs|certificates|registers|snapshots|skips)$/
+    : /^[a-z0-9]+$/
+  ).test(name);

@@ -1,7 +1,7 @@
 import { readdirSync, statSync } from "node:fs";
 import { join, relative } from "node:path";
 
-/** What a running host never deletes, below its data directory. A final slash means that it is never emptied either. */
+/** What a running host never deletes, below its data directory. A final slash means that it has open files. */
 const dataParts = [
   "log/",
   "state/",
@@ -25,8 +25,8 @@ interface Directories {
 export class StoreParts {
   readonly #home: Directories;
   readonly #dataParts: readonly string[];
-  /** The paths that were present. Bound: a constant. */
-  readonly #seen = new Set<string>();
+  /** The identity that each path had at first. Bound: a constant. */
+  readonly #seen = new Map<string, bigint>();
 
   /** `ofEpoch`: more parts of the data directory. */
   constructor(home: Directories, ofEpoch: readonly string[]) {
@@ -44,20 +44,21 @@ export class StoreParts {
       ...files.map((path) => ({ name: relative(directory, path), path })),
     ];
     return parts.flatMap(({ name, path }) => {
-      if (!isPresent(path)) return this.#seen.has(path) ? name : [];
-      this.#seen.add(path);
-      return [];
+      const identity = identityOf(path);
+      if (identity !== undefined && !this.#seen.has(path)) this.#seen.set(path, identity);
+      return identity === this.#seen.get(path) ? [] : name;
     });
   }
 }
 
-/** What cannot be examined cannot be opened at the next start either. */
-function isPresent(path: string): boolean {
+/** A directory with open files must stay the same one, since writes would not reach a copy. Other parts need only exist. */
+function identityOf(path: string): bigint | undefined {
   try {
-    return path.endsWith("/")
-      ? readdirSync(path).some((name) => name !== "lost+found")
-      : statSync(path) !== undefined;
+    const { dev, ino } = statSync(path, { bigint: true });
+    if (!path.endsWith("/")) return 0n;
+    return readdirSync(path).some((name) => name !== "lost+found") ? (dev << 64n) + ino : undefined;
   } catch {
-    return false;
+    // It could not be opened at the next start either.
+    return undefined;
   }
 }

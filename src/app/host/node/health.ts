@@ -112,7 +112,9 @@ export class HealthMonitor implements HealthSource {
       ));
     const missing = [...this.#parts.findMissing(), ...(keys ?? [])].join(", ");
     if (missing !== "")
-      return [{ code: "store-incomplete", evidence: `gone since its start: ${missing}` }];
+      return [
+        { code: "store-incomplete", evidence: `gone or replaced since its start: ${missing}` },
+      ];
     const error =
       (await storeAccessError(host.home.dataDirectory)) ?? storage.store.blobs.space.writeError;
     return error
