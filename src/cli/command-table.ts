@@ -231,8 +231,7 @@ export const commandTable: readonly CommandGroup[] = [
     commands: [
       {
         usage: "key",
-        description:
-          "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys)",
+        description: "manage threshold signing keys for apt, nix, ssh and minisign",
         load: async () => (await import("./threshold-keys/key-commands.ts")).keyCommands,
       },
     ],
@@ -242,7 +241,8 @@ export const commandTable: readonly CommandGroup[] = [
     commands: [
       {
         usage: "check",
-        description: "probe the network's health: what is wrong, and what to do",
+        description:
+          "check the network's health: a quorum serves the newest height, and no update is stuck",
         load: async () => (await import("./diagnostics/check-command.ts")).checkCommand,
       },
       {

@@ -67,9 +67,7 @@ import {
 export function keyCommands(program: Command): void {
   const key = program
     .command("key")
-    .description(
-      "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys)",
-    );
+    .description("manage threshold signing keys for apt, nix, ssh and minisign");
   withOutput(
     withTrust(
       key.command("ls").description("list the threshold keys and the files that they sign"),

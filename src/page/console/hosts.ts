@@ -1,4 +1,3 @@
-import { observation } from "../../app/shared/health/index.ts";
 import { judge } from "../../core/accountability/index.ts";
 import {
   type Digest,
@@ -10,7 +9,6 @@ import {
 import { sha256 } from "../../core/crypto/index.ts";
 import { checkPathProof, type Trust, verifyHead } from "../../core/proof/index.ts";
 import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./assess-host.ts";
-import { findingsOf } from "./findings.ts";
 import { areForked } from "./fork.ts";
 import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
 import { followEpochs } from "./network.ts";
@@ -61,11 +59,10 @@ export async function probeNetwork(
     await queryHost(host, trust, proofs).catch(() => undefined);
     onProgress(view(false));
   });
-  const findings = findingsOf(hosts, trust);
   await verifyAccusations(hosts, trust, proofs);
   await compareFiles(hosts, trust).catch(() => undefined);
   const isFork = await areForked(hosts, trust);
-  const result = { ...view(true, isFork), findings: await findings };
+  const result = view(true, isFork);
   if (result.hosts.every(({ state }) => state !== "silent")) return result;
   const [reasons, contacts] = await Promise.all([
     fetchReasons(hosts),
@@ -133,8 +130,7 @@ async function readersKnownTo(seed: string): Promise<readonly HostProbe[]> {
 type Accusations = Map<PublicKey, { readonly id: Digest; readonly from: HostProbe }[]>;
 
 async function queryHost(host: HostProbe, trust: Trust, proofs: Accusations): Promise<void> {
-  host.status = await askJson(`${host.url}/.smalti/status.json?health=known`);
-  host.observed = observation(host.url, host.status, Date.now());
+  host.status = await askJson(`${host.url}/.smalti/status.json`);
   if (!host.isWriter) {
     const claimedKey = textIn(host.status, "nodeKey");
     const isOfWriter = trust.network.writers.some(({ nodeKey }) => nodeKey === claimedKey);

@@ -36,7 +36,6 @@ export async function compareDirectory(
   const selection = new Selection(root, {
     name,
     counterpart: options.sourcePath,
-    defers: options.importer?.defers,
     rules: options.filter,
     onWarning: remote.onSlip,
     usesIgnores: options.isThirdParty !== true,
@@ -94,10 +93,6 @@ class Placement implements Sink {
   }
 
   push(difference: OrderedDifference): void {
-    if (this.#options.importer?.defers?.(difference.path) !== true) this.#place(difference);
-  }
-
-  #place(difference: OrderedDifference): void {
     const { into, deleteExcluded, omissions } = this.#options;
     const { path, after, isReplaced } = difference;
     const isSelected =

@@ -1,36 +1,22 @@
 import { parse } from "smol-toml";
 import * as v from "valibot";
-import { ConfigError, issueText } from "../../shared/genesis/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
 
 /** Maps each table of the config to the schemas of its settings. */
 export type ConfigTables = ReadonlyMap<string, Readonly<Record<string, v.GenericSchema>>>;
 
 /**
- * Returns the first reading of a variable that its setting accepts: TOML, the plain text (a directory may be named 2026),
- * or a list with commas. An empty one that the setting cannot take counts as unset.
+ * Parses a value as TOML. Falls back to the plain text if it is not TOML, or if the setting accepts only the text: a
+ * directory may be named 2026.
  */
-function parseSetting(name: string, text: string, setting: v.GenericSchema): readonly unknown[] {
-  const toml = parseToml(text);
-  const list = /^\s*\[.*"/.test(text) ? [] : [text.split(/[,\s]+/).filter(Boolean)];
-  const value = [...toml, text, ...list].find((reading) => v.is(setting, reading));
-  if (value !== undefined) return [value];
-  if (text.trim() === "") return [];
-  const { issues = [] } = v.safeParse(
-    setting,
-    [...toml, ...(v.is(setting, []) ? list : []), text][0],
-  );
-  throw new ConfigError(
-    "CONFIG_MALFORMED",
-    `the environment variable ${name}: ${issueText(issues)}`,
-  );
-}
-
-function parseToml(text: string): readonly unknown[] {
+function parseSetting(text: string, setting: v.GenericSchema | undefined): unknown {
+  let value: unknown;
   try {
-    return [parse(`value = ${text}`)["value"]];
+    value = parse(`value = ${text}`)["value"];
   } catch {
-    return [];
+    return text;
   }
+  return setting !== undefined && !v.is(setting, value) && v.is(setting, text) ? text : value;
 }
 
 /** Whether Kubernetes injects this variable for a service, such as SMALTI_HTTP_PORT=tcp://… for `smalti-http`. */
@@ -51,26 +37,20 @@ export function withEnvironment(
 ): Record<string, unknown> {
   const merged = structuredClone(input);
   for (const [name, text] of Object.entries(environment)) {
-    // `log_witnesses` also begins with the table `log`.
-    const table =
-      [...tables.keys()]
-        .sort()
-        .findLast((one) => name.toLowerCase().startsWith(`smalti_${one}_`)) ?? "";
-    const key = name.toLowerCase().slice(`smalti_${table}_`.length);
+    const [, table = "", key = ""] =
+      /^smalti_([a-z]+)_([a-z0-9_]+)$/.exec(name.toLowerCase()) ?? [];
     const settings = tables.get(table);
     if (settings === undefined || text === undefined) continue;
-    const setting = Object.hasOwn(settings, key) ? settings[key] : undefined;
-    if (setting === undefined && isKubernetesVariable(key, text)) continue;
-    if (setting === undefined)
+    if (!(key in settings) && isKubernetesVariable(key, text)) continue;
+    if (!(key in settings))
       throw new ConfigError(
         "CONFIG_MALFORMED",
         `the environment sets ${name}, but there is no setting ${table}.${key}`,
       );
-    const entries = parseSetting(`${name} (${table}.${key})`, text, setting).map((value) => [
-      key,
-      value,
-    ]);
-    merged[table] = { ...(merged[table] as object | undefined), ...Object.fromEntries(entries) };
+    merged[table] = {
+      ...(merged[table] as object | undefined),
+      [key]: parseSetting(text, settings[key]),
+    };
   }
   return merged;
 }

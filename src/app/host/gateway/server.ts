@@ -2,7 +2,6 @@ import type { Socket } from "node:net";
 import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastify";
 import { InvariantError, limits } from "../../../core/base/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
-import { withoutPorts } from "./forwarded-for.ts";
 import { shareFairly } from "./limits/fair-share.ts";
 import { boundIdleConnections, keepAliveMs } from "./limits/idle-connections.ts";
 import { boundLargeResponses } from "./limits/large-responses.ts";
@@ -70,10 +69,7 @@ export function configureServer(
   const server = Fastify({
     ...withoutSchemas,
     trustProxy: proxies.length > 0 && [...proxies],
-    rewriteUrl: ({ url = "/", headers }) => {
-      headers["x-forwarded-for"] &&= withoutPorts(headers["x-forwarded-for"].toString());
-      return normaliseTarget(url);
-    },
+    rewriteUrl: ({ url = "/" }) => normaliseTarget(url),
     clientErrorHandler: (error, socket) => clientErrorHandler(error, socket, observer),
     // The framework's own refusals have the same form as ours.
     frameworkErrors: (error, _, reply) =>

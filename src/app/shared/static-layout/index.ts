@@ -5,7 +5,6 @@
  * that tree. The layout is not signed; it only locates data that the caller verifies.
  */
 
-export { debianTrace } from "./debian-trace.ts";
 export {
   findName,
   listFanOut,
