@@ -68,7 +68,7 @@ function refuseExpandedGlob({ args, registeredArguments, parent }: Command): voi
   const last = args.at(-1) ?? "";
   const typed = parent?.args ?? [];
   const [flag = "", pattern = ""] = typed.slice(typed.lastIndexOf(last) - 2);
-  if (/^--(in|ex)clude(-from)?$/.test(flag) && [pattern, last].every(existsSync))
+  if (/^--(include|exclude)(-from)?$/.test(flag) && [pattern, last].every(existsSync))
     throw new ConfigError(
       "USAGE",
       `the shell may have expanded a pattern to ${pattern} ${last}; quote it, or write ${flag}=VALUE`,

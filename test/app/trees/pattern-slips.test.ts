@@ -108,7 +108,7 @@ test("a file that a pattern misses by a slip is refused, and a pattern that cann
 test("after a scan, every pattern without effect is named, except a plain name", (t) => {
   const directory = sourceOf(t);
   const named = ["key ; c", "k{1..3}", "other/key", "key[old]", "/other", "other/*", "other/*[.]c"];
-  const patterns = [...named, "private/key", "*.tmp", "鍵", "build/", "*.py[cod]", "[o]ther/key"];
+  const patterns = [...named, "private/key", "*.tmp", "鍵", "build/", "*.py[cod]", "other/[k]ey"];
   writeFileSync(join(directory, ".smaltiignore"), patterns.join("\n"));
   for (const usesIgnores of [false, true]) {
     const warnings: string[] = [];

@@ -39,7 +39,7 @@ describe("publishDirectory", () => {
       deleted: 0,
       published: undefined,
     });
-    assert.equal(warnings.filter((one) => one.includes("./other")).length, 1);
+    assert.equal(warnings.filter((one) => one.includes('"./other" cannot match')).length, 1);
     assert.equal((await publish()).published?.verified.height, 1);
     assert.equal((await publish()).published, undefined);
     rmSync(at("site/d"), { recursive: true });
