@@ -24,6 +24,7 @@ export function removeTakenDown(
   let checks = 0;
   const check = async (): Promise<void> => {
     if (++checks % checksPerRefresh === 0) await heads.newest();
+    await heads.openNotices();
     const board = heads.notices;
     if (board === undefined || board.root === applied) return;
     for (const { name } of await client.list(board.root))

@@ -1,4 +1,5 @@
 import { hasCode } from "../../../core/base/index.ts";
+import { MissingNodeError } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
   checkAge,
@@ -49,9 +50,18 @@ export class HeadCache {
     return this.#head;
   }
 
-  /** The takedown notices that apply to that state, and to all earlier ones. */
+  /** The takedown notices that apply to that state, and to all earlier ones. Throws MissingNodeError until they are open. */
   get notices(): NoticeBoard | undefined {
+    if (this.#notices === undefined && this.#head?.trees !== undefined)
+      throw new MissingNodeError(this.#head.trees);
     return this.#notices;
+  }
+
+  /** Opens the notices of the first state. After the proof of any path, that needs no request. */
+  async openNotices(): Promise<void> {
+    if (this.#notices !== undefined || this.#head === undefined) return;
+    const board = await viewOfState(this.#client, this.#head).notices();
+    this.#notices ??= board;
   }
 
   /** The date of what changed in that state, POSIX milliseconds. */
@@ -88,7 +98,7 @@ export class HeadCache {
       const fetched = await this.#client.newestHead();
       const known = this.#head ?? this.#saved.fallback;
       const head = known && isNewer(known, fetched) ? known : fetched;
-      await this.#adopt(head);
+      await this.#accept(head, known);
       await this.#saved.advance(head);
       this.#lastError = undefined;
     } catch (error) {
@@ -99,6 +109,13 @@ export class HeadCache {
     }
     this.#refreshedAtMs = performance.now();
     this.#refreshing = undefined;
+  }
+
+  /** Only the first state, which replaces no other, may leave its notices to the first request. */
+  async #accept(head: VerifiedHead, known: VerifiedHead | undefined): Promise<void> {
+    const isStillFirst = this.#notices === undefined && this.#head?.logSize === head.logSize;
+    if (known === undefined || isStillFirst) this.#head = head;
+    else await this.#adopt(head);
   }
 
   async #adopt(head: VerifiedHead): Promise<void> {

@@ -225,11 +225,16 @@ export class LightHost implements TreeHost {
     await this.#heads.newest();
   }
 
+  async fetchNode({ root }: MissingNodeError, request: FastifyRequest): Promise<void> {
+    await this.#fetchBelow(root, request);
+    await this.#heads.openNotices();
+  }
+
   /**
    * The first call for a request fetches all nodes along its path at once. After that, only a directory listing and
    * the takedown notices can lack nodes.
    */
-  async fetchNode({ root }: MissingNodeError, request: FastifyRequest): Promise<void> {
+  async #fetchBelow(root: Digest, request: FastifyRequest): Promise<void> {
     const isFirst = !this.#pathFetched.has(request);
     this.#pathFetched.add(request);
     const location = isFirst ? parseLocation(request.raw.url ?? "/", this.servedHeight) : undefined;
