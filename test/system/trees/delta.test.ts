@@ -167,7 +167,7 @@ describe("large files that changed in part", () => {
     const source = join(net.directory, "several");
     await mkdir(source);
     for (const name of "abc") await writeFile(join(source, name), randomBytes(5_000_000));
-    const [first, ...others] = net.writers.map(({ http }) => http);
+    const [first] = net.writers.map(({ http }) => http);
     const before = await Promise.all(net.writers.map(fetched));
     const haveFetched = async (): Promise<boolean> =>
       (await Promise.all(net.writers.map(fetched))).every(
@@ -184,8 +184,9 @@ describe("large files that changed in part", () => {
     await once(gate.listen(0, "127.0.0.1"), "listening");
     try {
       const through = `http://127.0.0.1:${(gate.address() as AddressInfo).port}`;
-      await net.agree(await publisher.publish(source, "several", [through, ...others]), 30_000);
-      assert.ok(await haveFetched());
+      // With more servers, a publisher that has to wait would upload to those too.
+      await net.agree(await publisher.publish(source, "several", [through]), 30_000);
+      await until(haveFetched, 30_000, "the other writers have fetched");
     } finally {
       gate.closeAllConnections();
       gate.close();
