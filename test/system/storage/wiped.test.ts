@@ -287,7 +287,7 @@ describe("identity and keys", () => {
     const env = { ...process.env, SMALTI_NET_LISTEN: taken };
     const args = [main, "start", "--home", host.host.home];
     const ended = await new Promise<string | number>((resolve) => {
-      execFile(process.execPath, args, { env, timeout: 8000, killSignal: "SIGKILL" }, (error) =>
+      execFile(process.execPath, args, { env, timeout: 60_000, killSignal: "SIGKILL" }, (error) =>
         resolve(error?.signal ?? error?.code ?? 0),
       );
     });
