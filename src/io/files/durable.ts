@@ -71,7 +71,8 @@ export async function writeFully(
 
 /** The local file system. It creates files with mode 0600 and directories with 0700, and follows no symbolic links. */
 export const nodeFiles: FileSystem = {
-  open: async (path, flags) => new NodeFile(await open(path, flags | constants.O_NOFOLLOW, 0o600)),
+  open: async (path, flags) =>
+    new NodeFile(await open(path, flags | constants.O_NOFOLLOW, 0o600), path),
   mkdir: async (path) => void (await mkdir(path, { recursive: true, mode: 0o700 })),
   readdir: (path) => readdir(path),
   unlink: (path) => unlink(path),

@@ -1,6 +1,7 @@
 import { fdatasyncSync, writevSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import type { OpenFile } from "../ports/index.ts";
+import { PinnedPath } from "./pinned-path.ts";
 
 /** Up to this many bytes are written synchronously, because a round trip through the thread pool would cost more. */
 const inlineBytesMax = 64 * 1024;
@@ -15,9 +16,13 @@ const retryInlineAfter = 1024;
  * A file of a record log or guard. While the disk is fast, it writes and syncs small amounts synchronously: a host
  * waits for each sync anyway, and two round trips through the thread pool take longer than the disk. Large writes and
  * slow disks use the pool, so that they do not block the event loop.
+ *
+ * A sync or truncation succeeds only if the path still names this file. Otherwise a restart would not see it.
  */
 export class NodeFile implements OpenFile {
   readonly #handle: FileHandle;
+  readonly #path: string;
+  #pinned: PinnedPath | undefined;
   /** Bytes written since the last sync. */
   #unsyncedBytes = 0;
   /** Moving average of the duration of a synchronous sync, milliseconds. */
@@ -25,7 +30,8 @@ export class NodeFile implements OpenFile {
   /** Syncs in the thread pool since the disk became slow. */
   #pooledSyncs = 0;
 
-  constructor(handle: FileHandle) {
+  constructor(handle: FileHandle, path: string) {
+    this.#path = path;
     this.#handle = handle;
   }
 
@@ -60,7 +66,17 @@ export class NodeFile implements OpenFile {
   async datasync(): Promise<void> {
     const isSmall = this.#unsyncedBytes <= inlineBytesMax;
     this.#unsyncedBytes = 0;
-    if (!isSmall || !this.#isDiskFast) return this.#handle.datasync();
+    if (isSmall && this.#isDiskFast) this.#syncInline();
+    else await this.#handle.datasync();
+    this.#verifyPath();
+  }
+
+  #verifyPath(): void {
+    this.#pinned ??= new PinnedPath(this.#path, this.#handle.fd);
+    this.#pinned.verify();
+  }
+
+  #syncInline(): void {
     const startedMs = performance.now();
     fdatasyncSync(this.#handle.fd);
     this.#averageSyncMs += smoothingFactor * (performance.now() - startedMs - this.#averageSyncMs);
@@ -74,8 +90,9 @@ export class NodeFile implements OpenFile {
     return true;
   }
 
-  truncate(length: number): Promise<void> {
-    return this.#handle.truncate(length);
+  async truncate(length: number): Promise<void> {
+    this.#verifyPath();
+    await this.#handle.truncate(length);
   }
 
   stat(): Promise<{ readonly size: number }> {

@@ -1,15 +1,16 @@
-import { statSync } from "node:fs";
+import { type BigIntStats, fstatSync, statSync } from "node:fs";
+import { hasCode } from "../../core/base/index.ts";
 import { type FileSystem, StorageError } from "../ports/index.ts";
-import { ignoreAbsent } from "./absence.ts";
 
 /** Remembers which file or directory a path names. Open files outlive an unmount, but the path then leads elsewhere. */
 export class PinnedPath {
   readonly #path: string;
   readonly #inode: string;
 
-  constructor(path: string) {
+  /** `fd`: the descriptor with which the path was opened, if there is one. */
+  constructor(path: string, fd?: number) {
     this.#path = path;
-    this.#inode = inodeOf(path);
+    this.#inode = fd === undefined ? inodeOf(path) : identify(fstatSync(fd, { bigint: true }));
   }
 
   /** False also if the path cannot be examined. */
@@ -21,22 +22,24 @@ export class PinnedPath {
     }
   }
 
+  /** Throws STORAGE_WRITE_FAILED if the path has changed: a restart would not find what is written now. */
+  verify(): void {
+    try {
+      if (inodeOf(this.#path) === this.#inode) return;
+    } catch (error) {
+      // The caller would take this ENOENT for the absence of its own file.
+      if (!hasCode(error, "ENOENT")) throw error;
+    }
+    const message = `${this.#path} was moved, replaced or unmounted after this host opened it: make sure that it is in place, and start the host again`;
+    throw new StorageError("STORAGE_WRITE_FAILED", message);
+  }
+
   /** Returns a file system that opens, creates and deletes nothing once the path has changed. */
   guard(files: FileSystem): FileSystem {
-    const verify = (): void => {
-      try {
-        if (inodeOf(this.#path) === this.#inode) return;
-      } catch (error) {
-        // The caller would take this ENOENT for the absence of its own file.
-        ignoreAbsent(error);
-      }
-      const message = `${this.#path} is no longer the directory that this host opened: mount its volume, and start the host again`;
-      throw new StorageError("STORAGE_WRITE_FAILED", message);
-    };
     const verified =
       <Args extends unknown[], T>(operation: (...args: Args) => Promise<T>) =>
       async (...args: Args): Promise<T> => {
-        verify();
+        this.verify();
         return operation(...args);
       };
     return {
@@ -51,6 +54,9 @@ export class PinnedPath {
 }
 
 function inodeOf(path: string): string {
-  const { dev, ino } = statSync(path, { bigint: true });
+  return identify(statSync(path, { bigint: true }));
+}
+
+function identify({ dev, ino }: BigIntStats): string {
   return `${dev} ${ino}`;
 }

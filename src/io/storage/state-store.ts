@@ -118,7 +118,7 @@ export class LmdbStateStore implements StateStore {
 
   constructor(directory: string, database: StateDatabase, options: StateStoreOptions) {
     this.#directory = directory;
-    this.#pinned = new PinnedPath(directory);
+    this.#pinned = new PinnedPath(join(directory, "data.mdb"));
     this.#database = database;
     this.#writer = new WritingThread(directory, options);
     this.#options = options;
@@ -201,6 +201,7 @@ export class LmdbStateStore implements StateStore {
 
   #commitInline(): void {
     try {
+      this.#pinned.verify();
       commitEntries(this.#database, resolveEntries(this.#pending), this.#options);
       this.#stored.refresh();
       this.#pending.clear();
@@ -307,6 +308,11 @@ export class LmdbStateStore implements StateStore {
     await this.#threadCommit;
     await this.#commitOnceThereIsRoom();
     await this.#database.lmdb.flushed;
+    try {
+      this.#pinned.verify();
+    } catch (error) {
+      throw this.#recordFailure(error);
+    }
   }
 
   async #commitOnceThereIsRoom(): Promise<void> {
