@@ -181,6 +181,7 @@ export class SimDisk implements FileSystem {
           content.minSize = Math.min(content.minSize, length);
         }),
       stat: async () => ({ size: content.size }),
+      verifyPath: () => undefined,
       datasync: async () => {
         const image = captureUnsynced(content);
         await this.#syncDelay();

@@ -68,10 +68,10 @@ export class NodeFile implements OpenFile {
     this.#unsyncedBytes = 0;
     if (isSmall && this.#isDiskFast) this.#syncInline();
     else await this.#handle.datasync();
-    this.#verifyPath();
+    this.verifyPath();
   }
 
-  #verifyPath(): void {
+  verifyPath(): void {
     this.#pinned ??= new PinnedPath(this.#path, this.#handle.fd);
     this.#pinned.verify();
   }
@@ -91,7 +91,7 @@ export class NodeFile implements OpenFile {
   }
 
   async truncate(length: number): Promise<void> {
-    this.#verifyPath();
+    this.verifyPath();
     await this.#handle.truncate(length);
   }
 

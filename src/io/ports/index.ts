@@ -39,6 +39,8 @@ export interface OpenFile {
   stat(): Promise<{ readonly size: number }>;
   /** Makes earlier writes durable. After a rejection it is unknown whether they are. */
   datasync(): Promise<void>;
+  /** Throws STORAGE_WRITE_FAILED if the path with which it was opened no longer leads to it. */
+  verifyPath(): void;
   close(): Promise<void>;
 }
 

@@ -7,6 +7,7 @@ import {
   encodeBlobLocation,
   type PackedBlob,
 } from "./blob-location.ts";
+import type { BlobVolumes } from "./blob-volumes.ts";
 
 /** The maximum number of cached locations. They take about 10 MB. */
 const cachedLocationsMax = 65_536;
@@ -44,6 +45,7 @@ export interface BlobEntry {
 /** Maps each blob to its state and its location on disk. */
 export class BlobIndex {
   readonly #state: StateStore;
+  readonly #volumes: BlobVolumes | undefined;
   /**
    * Caches locations, since the state store is slower. Bound: `cachedLocationsMax` (65 536); a full cache is cleared
    * after `rejectionsMax` rejected insertions.
@@ -55,7 +57,9 @@ export class BlobIndex {
   /** The number of blobs that this process has made `stored` again in their old place. */
   restorations = 0;
 
-  constructor(state: StateStore) {
+  /** It neither gains nor forgets a location while one of the `volumes` is away. */
+  constructor(state: StateStore, volumes?: BlobVolumes) {
+    this.#volumes = volumes;
     this.#state = state;
     this.#hasOtherStates = [spaces.suspect, spaces.withheld].some(
       (space) => [...state.range({ ...rangeOf(space), limit: 1 })].length > 0,
@@ -106,6 +110,14 @@ export class BlobIndex {
     locations: Iterable<readonly [Digest, BlobLocation]>,
     ...extraEntries: readonly Write[]
   ): void {
+    this.#volumes?.verify();
+    this.#store(locations, extraEntries);
+  }
+
+  #store(
+    locations: Iterable<readonly [Digest, BlobLocation]>,
+    extraEntries: readonly Write[],
+  ): void {
     const writes = [...extraEntries];
     for (const [digest, location] of locations) {
       this.#remember(digest, location);
@@ -126,7 +138,7 @@ export class BlobIndex {
   put(digest: Digest, { state, location }: BlobEntry): void {
     if (state === "stored") {
       this.restorations++;
-      return this.set([[digest, location]]);
+      return this.#store([[digest, location]], []);
     }
     this.#cache.delete(digest);
     this.#state.write(this.#clearOtherStates(digest), [
@@ -144,6 +156,7 @@ export class BlobIndex {
 
   /** Forgets blobs. Large ones count as {@link removed} until their files are gone. */
   remove(digests: readonly Digest[]): void {
+    this.#volumes?.verify();
     const writes: Write[] = [];
     for (const digest of digests) {
       if (this.lookup(digest)?.location.kind === "large")

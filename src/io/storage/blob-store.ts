@@ -58,7 +58,7 @@ export class FileBlobStore implements BlobStore {
     // A bucket stores only whole files.
     this.#hasRecipes = deps.hasRecipes && deps.cold === undefined;
     this.#state = deps.state;
-    this.#index = new BlobIndex(deps.state);
+    this.#index = new BlobIndex(deps.state, deps.large.volumes);
     this.#packs = deps.packs;
     this.#large = deps.large;
     this.cold = deps.cold;

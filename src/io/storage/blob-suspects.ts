@@ -50,27 +50,26 @@ export class FileBlobSuspects implements BlobSuspects {
 
   async probe(digests: Iterable<Digest>): Promise<void> {
     const { index, large, packs } = this.#deps;
+    const firstOpen = packs.end.segment;
+    const segments = new Set<number>();
     let sealed: ReturnType<FileRecordLog["sealed"]> | undefined;
     const isPresent = async (digest: Digest, location: BlobLocation): Promise<boolean> => {
       if (location.kind === "large") return large.files.isPresent(digest, location.size);
       const { segment, offset } = location.position;
+      segments.add(segment);
+      if (segment >= firstOpen) return true;
       sealed ??= packs.sealed();
       return ((await sealed)[segment]?.bytes ?? Infinity) >= offset + location.size;
     };
-    const firstOpen = packs.end.segment;
     let count = 0;
     for (const digest of digests) {
       if (++count % probesPerYield === 0) await setImmediate();
       const location = index.get(digest);
-      if (
-        location === undefined ||
-        (location.kind === "packed" && location.position.segment >= firstOpen)
-      )
-        continue;
-      if (await isPresent(digest, location)) continue;
+      if (location === undefined || (await isPresent(digest, location))) continue;
       // Compaction may have moved it meanwhile.
       if (isDeepStrictEqual(index.get(digest), location)) this.add({ digest, size: location.size });
     }
+    for (const segment of segments) packs.verifyPath(segment);
   }
 
   /** Makes a stored blob a suspect if the error of a read indicates damage. Returns the error to throw. */
@@ -132,7 +131,7 @@ export class FileBlobSuspects implements BlobSuspects {
     const { index, large, cold } = this.#deps;
     const local = await large.files.hashIfIntact(digest);
     const copy = local ?? (await large.files.hashInBucketIfIntact(digest));
-    if (copy === undefined) return;
+    if (copy === undefined || large.volumes.fault !== undefined) return;
     await large.alone(digest, async () => {
       if (this.#isSuspect(digest)) await large.files.writeChecksums(digest, copy.hasher);
       if (!this.#isSuspect(digest)) return;

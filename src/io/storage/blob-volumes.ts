@@ -1,7 +1,6 @@
 import { randomUUID } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { mkdir, readFile, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import {
   isOutOfSpace,
   listIfPresent,
@@ -20,45 +19,40 @@ const idName = ".volume";
 const idsKey = "meta/volumes";
 const changedKey = "meta/volumes-changed";
 
-interface Identity {
-  readonly id: string;
-  readonly directory: PinnedPath;
-}
-
 /** Tells whether the directories of a blob store are still those that its index describes. */
 export class BlobVolumes {
   readonly #state: StateStore;
-  /** By the path of the id file. */
-  readonly #ids: ReadonlyMap<string, Identity>;
+  /** Bound: `parts`. */
+  readonly #directories: ReadonlyMap<string, PinnedPath>;
 
-  private constructor(state: StateStore, ids: ReadonlyMap<string, Identity>) {
+  private constructor(state: StateStore, directories: ReadonlyMap<string, PinnedPath>) {
     this.#state = state;
-    this.#ids = ids;
+    this.#directories = directories;
   }
 
   /** Reads the ids, or creates them. On a full disk that has to wait for a later start. */
   static async open(directory: string, state: StateStore): Promise<BlobVolumes> {
-    const ids = new Map<string, Identity>();
+    const directories = new Map<string, PinnedPath>();
+    for (const path of parts.map((part) => join(directory, part))) {
+      await mkdir(path, { recursive: true, mode: 0o700 });
+      directories.set(path, new PinnedPath(path));
+    }
+    const ids: string[] = [];
     try {
-      for (const part of parts) {
-        const path = join(directory, part, idName);
-        await mkdir(join(directory, part), { recursive: true, mode: 0o700 });
-        const stored = await unlessAbsent(path, () => readFile(path, "utf8"));
-        ids.set(path, {
-          id: stored ?? (await createId(path)),
-          directory: new PinnedPath(dirname(path)),
-        });
-      }
+      for (const path of parts.map((part) => join(directory, part, idName)))
+        ids.push(
+          (await unlessAbsent(path, () => readFile(path, "utf8"))) ?? (await createId(path)),
+        );
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
     }
     const before = state.get(idsKey);
-    const now = Buffer.from([...ids.values()].map(({ id }) => id).join());
-    if (ids.size === parts.length && (before === undefined || !now.equals(before))) {
+    const now = Buffer.from(ids.join());
+    if (ids.length === parts.length && (before === undefined || !now.equals(before))) {
       state.write([[idsKey, now]], before === undefined ? [] : [[changedKey, new Uint8Array(1)]]);
       await state.flushed();
     }
-    return new BlobVolumes(state, ids);
+    return new BlobVolumes(state, directories);
   }
 
   /** Whether a volume was replaced, or has returned. It may have files that the index lacks, also erased ones. */
@@ -70,15 +64,13 @@ export class BlobVolumes {
     this.#state.write([[changedKey, undefined]]);
   }
 
-  /** Why content must be neither written nor given up now: a volume has gone since the start. */
+  /** Why content must be neither written nor given up now: a directory is not the one that was opened. */
   get fault(): DiskFullError | undefined {
-    for (const [path, { id, directory }] of this.#ids) {
-      // The inode may change when a volume is mounted again, and the file may be deleted with the content.
-      if (directory.isUnchanged || readIfPossible(path) === id) continue;
-      return new DiskFullError(
-        `the volume with ${dirname(path)} is gone or unreadable; its operator must mount it again, or restart the host`,
-      );
-    }
+    for (const [path, pinned] of this.#directories)
+      if (!pinned.isUnchanged)
+        return new DiskFullError(
+          `the volume with ${path} is gone, replaced or unreadable; its operator must mount it again, or restart the host`,
+        );
     return undefined;
   }
 
@@ -93,14 +85,6 @@ async function createId(path: string): Promise<string> {
   const id = `${randomUUID()}\n`;
   await replaceFile(path, id);
   return id;
-}
-
-function readIfPossible(path: string): string | undefined {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return undefined;
-  }
 }
 
 /** Removes the ids, for a release that does not know them. */

@@ -171,6 +171,7 @@ export class LargeBlobs {
   ): Promise<boolean | undefined> {
     return this.#exclusively(blob, middle, async (incoming) => {
       const drafts = join(this.#directory, "drafts");
+      this.volumes.verify();
       await mkdir(drafts, { recursive: true, mode: 0o700 });
       const file = await this.files.open(blob.splice.digest).catch(() => undefined);
       if (file === undefined) return undefined;
@@ -315,6 +316,7 @@ export class LargeBlobs {
     await this.alone(digest, async () => {
       // The entry stays as it is, since it may name a pack.
       if (index.isStored()) return discard();
+      this.volumes.verify();
       // A file that is not in the index is damaged or incomplete, so it is replaced.
       await this.files.directory.prepare(digest);
       // The two syncs run at once, and both end before a failure is reported.

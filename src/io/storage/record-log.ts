@@ -337,11 +337,11 @@ export class FileRecordLog implements RecordLog {
   async #createSegment(number: number): Promise<LogSegment> {
     const path = join(this.#options.directory, segmentName(number));
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
-    await this.#requirePredecessor(number);
+    this.verifyPath(number - 1);
     const handle = await this.#files.open(path, flags);
     try {
       await this.#files.syncDirectory(this.#options.directory);
-      await this.#requirePredecessor(number);
+      this.verifyPath(number - 1);
     } catch (error) {
       await handle.close();
       throw error;
@@ -349,15 +349,9 @@ export class FileRecordLog implements RecordLog {
     return { number, path, handle };
   }
 
-  /** Open files outlive an unmount, and a new segment would then be hidden below the mount point. */
-  async #requirePredecessor(number: number): Promise<void> {
-    const { directory } = this.#options;
-    if (number === 0 || (await this.#files.readdir(directory)).includes(segmentName(number - 1)))
-      return;
-    throw new StorageError(
-      "STORAGE_WRITE_FAILED",
-      `${directory} no longer has ${segmentName(number - 1)}: mount its volume again`,
-    );
+  /** Throws STORAGE_WRITE_FAILED if a segment was moved or replaced. A log must not continue in another directory. */
+  verifyPath(segment: number): void {
+    this.#segments[segment]?.handle.verifyPath();
   }
 }
 

@@ -27,6 +27,7 @@ function retryingFile(file: OpenFile, retryWhileFull: RetryWhileFull): OpenFile 
     truncate: (length) => retryWhileFull(() => file.truncate(length)),
     stat: () => file.stat(),
     datasync: () => file.datasync(),
+    verifyPath: () => file.verifyPath(),
     close: () => file.close(),
   };
 }

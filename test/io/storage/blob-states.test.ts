@@ -1,5 +1,16 @@
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, readFile, rename, rm, rmdir, truncate, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import {
+  cp,
+  mkdir,
+  mkdtemp,
+  readFile,
+  rename,
+  rm,
+  rmdir,
+  truncate,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -174,4 +185,43 @@ test("no pack is created in a bare mount point", async (t) => {
   await store.putSmall([{ digest: digestOf(bytes), bytes }]);
   await world.reopen();
   assert.deepEqual(await world.store.read(digestOf(bytes)), bytes);
+});
+
+for (const part of ["", "packs", "large"])
+  test(`a store neither takes nor forgets content while a copy replaces blobs/${part}`, async (t) => {
+    const world = await openFilled(t);
+    const { store, at } = world;
+    const bytes = bytesOf(5, 100);
+    await rename(at(part), at("../away"));
+    await cp(at("../away"), at(part), { recursive: true });
+    store.erasure.hide(digestOf(garbage));
+    for (let attempt = 0; attempt < 2; attempt++) {
+      await assert.rejects(store.putSmall([{ digest: digestOf(bytes), bytes }]), /replaced/);
+      await assert.rejects(store.erasure.erase([digestOf(garbage)]), /replaced/);
+      await assert.rejects(store.remove([largeBlob.digest]), /replaced/);
+    }
+    await rm(at(part), { recursive: true });
+    await rename(at("../away"), at(part));
+    await world.reopen();
+    assert.deepEqual(await world.store.read(digestOf(small)), small);
+    assert.ok(large.equals(await world.store.read(largeBlob.digest)));
+  });
+
+test("an open pack that was deleted proves no content", async (t) => {
+  const { store, at } = await openFilled(t);
+  await store.suspects.probe([digestOf(small)]);
+  await rm(at("packs/00000000.log"));
+  await assert.rejects(store.suspects.probe([digestOf(small)]), /moved, replaced or unmounted/);
+});
+
+test("an upload fails if its volume goes before its end", async (t) => {
+  const { store, at } = await openFilled(t);
+  const bytes = bytesOf(6, 300_000);
+  async function* content() {
+    await rename(at("large"), at("away"));
+    yield bytes;
+  }
+  const blob = { digest: digestOf(bytes), size: bytes.length, offset: 0 };
+  await assert.rejects(store.putLarge(blob, content()), /is gone/);
+  assert.equal(existsSync(at("large")), false);
 });

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { constants } from "node:fs";
 import {
   appendFile,
   mkdtemp,
@@ -16,6 +17,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { SimDisk } from "../../../sim/index.ts";
 import { Prng } from "../../../src/core/base/index.ts";
+import { nodeFiles } from "../../../src/io/files/index.ts";
 import { type Position, StorageError } from "../../../src/io/ports/index.ts";
 import { openRecordLog } from "../../../src/io/storage/index.ts";
 import { FileRecordLog } from "../../../src/io/storage/record-log.ts";
@@ -261,8 +263,11 @@ describe("record log", () => {
 
   test("a write that finds the disk full is repeated by the next sync", async () => {
     await (await reopen()).close();
-    const handle = new FailingHandle(await open(file(0), "r+"), { kind: "short-writev", n: 1 });
-    const segment = { number: 0, path: file(0), handle: handle.asFileHandle() };
+    const handle = new FailingHandle(await nodeFiles.open(file(0), constants.O_RDWR), {
+      kind: "short-writev",
+      n: 1,
+    });
+    const segment = { number: 0, path: file(0), handle: handle.asOpenFile() };
     const log = new FileRecordLog({ directory, durable: start }, [segment]);
     log.append(1, Buffer.from("the first"));
     await assert.rejects(log.sync(), { code: "DISK_FULL" });
@@ -283,8 +288,8 @@ describe("record log", () => {
   async function failAt(kind: (typeof failures)[number], n: number): Promise<void> {
     await rm(directory, { recursive: true, force: true });
     await (await reopen()).close();
-    const handle = new FailingHandle(await open(file(0), "r+"), { kind, n });
-    const segment = { number: 0, path: file(0), handle: handle.asFileHandle() };
+    const handle = new FailingHandle(await nodeFiles.open(file(0), constants.O_RDWR), { kind, n });
+    const segment = { number: 0, path: file(0), handle: handle.asOpenFile() };
     const log = new FileRecordLog({ directory, durable: start }, [segment]);
     let synced = 0;
     let failed: unknown;

@@ -1,11 +1,11 @@
-import type { FileHandle } from "node:fs/promises";
+import type { OpenFile } from "../../../src/io/ports/index.ts";
 
 /** Kinds of failure: a write fails, a write is incomplete, or a sync fails. */
 export const failures = ["writev", "short-writev", "datasync"] as const;
 
 /** A file handle whose n-th call of one kind fails, as on a faulty disk. */
 export class FailingHandle {
-  readonly #handle: FileHandle;
+  readonly #handle: OpenFile;
   readonly #kind: (typeof failures)[number];
   readonly #n: number;
   /** Number of requested writes and syncs. */
@@ -13,7 +13,7 @@ export class FailingHandle {
   #seen = 0;
 
   constructor(
-    handle: FileHandle,
+    handle: OpenFile,
     failure: { readonly kind: (typeof failures)[number]; readonly n: number },
   ) {
     this.#handle = handle;
@@ -40,7 +40,7 @@ export class FailingHandle {
     return this.#handle.datasync();
   }
 
-  asFileHandle(): FileHandle {
+  asOpenFile(): OpenFile {
     return new Proxy(this.#handle, {
       get: (target, name) => {
         if (name === "writev") return (parts: Uint8Array[], at: number) => this.#writev(parts, at);

@@ -330,7 +330,12 @@ export class UploadService {
   /** Records the blobs of an upload. The index may be older than their files, as after a volume has returned. */
   async #learnBlobs(upload: OpenUpload, blobs: OpenUpload["blobs"]): Promise<void> {
     upload.blobs = blobs;
-    if (blobs !== undefined) await this.#blobs.suspects.probe(blobs.keys());
+    try {
+      if (blobs !== undefined) await this.#blobs.suspects.probe(blobs.keys());
+    } catch (error) {
+      upload.blobs = undefined;
+      throw error;
+    }
   }
 
   /** Returns what an update still lacks, if anything. */
