@@ -78,3 +78,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The import of {{ $labels.tree }} has failed {{ $value }} times in a row. Its output says why"
+      - alert: SmaltiProblem
+        expr: max without (severity) (smalti_finding{severity="problem"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run smalti check there for the evidence and the cure"
+      - alert: SmaltiWarning
+        expr: max without (severity) (smalti_finding{severity=~"warning|unknown"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run smalti check there for the evidence and the cure"

@@ -27,6 +27,7 @@ export class SimBlobStore implements BlobStore {
   readonly space: BlobStore["space"] = {
     availableBytes: Number.POSITIVE_INFINITY,
     hasRefused: false,
+    writeError: undefined,
     problem: undefined,
     check: async () => undefined,
     dispose: async () => undefined,

@@ -77,4 +77,25 @@ export const clientMutants = [
     says: "a client: a slip in --exclude publishes the file",
     test: "app/trees/pattern-slips",
   },
+  {
+    file: "app/shared/health/assess.js",
+    find: "if (able < quorum)",
+    put: "if (writers.length < quorum)",
+    says: "health: a writer that responds counts as one that votes",
+    test: "app/health/assess",
+  },
+  {
+    file: "app/client/watch/guarded-publisher.js",
+    find: "await guard.check(comparison);",
+    put: "",
+    says: "watching: another command's change is undone",
+    test: "system/hosts/serve",
+  },
+  {
+    file: "app/client/watch/unfinished-files.js",
+    find: "(isOpen ||",
+    put: "(",
+    says: "watching: an open file is published",
+    test: "system/hosts/serve",
+  },
 ];

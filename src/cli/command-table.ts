@@ -231,7 +231,8 @@ export const commandTable: readonly CommandGroup[] = [
     commands: [
       {
         usage: "key",
-        description: "manage threshold signing keys for apt, nix, ssh and minisign",
+        description:
+          "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys)",
         load: async () => (await import("./threshold-keys/key-commands.ts")).keyCommands,
       },
     ],
@@ -241,8 +242,7 @@ export const commandTable: readonly CommandGroup[] = [
     commands: [
       {
         usage: "check",
-        description:
-          "check the network's health: a quorum serves the newest height, and no update is stuck",
+        description: "probe the network's health: what is wrong, and what to do",
         load: async () => (await import("./diagnostics/check-command.ts")).checkCommand,
       },
       {

@@ -34,9 +34,17 @@ if (!args.includes("start") && args[0] !== "serve") deferOptimisation();
 const soleArgument = args.length === 1 ? args[0] : undefined;
 if (soleArgument === "--version") process.stdout.write(`${version}\n`);
 else if (soleArgument === "--help") process.stdout.write(helpText(process.stdout.columns));
+else if (!/^(linux|darwin)$/.test(process.platform)) refusePlatform();
 else await (await loadRunner(args)).run(args);
 // A process can hang forever if its last task ends while V8 is still compiling (nodejs/node#54918).
 if (process.cpuUsage().user > 2_000_000) setTimeout(() => undefined, 50);
+
+function refusePlatform(): void {
+  process.stderr.write(
+    `smalti: ${process.platform} is not supported; use Linux or macOS. On Windows, use WSL 2 or the container image [USAGE]\n`,
+  );
+  process.exitCode = exitCodes.usage;
+}
 
 /** The most latency-sensitive commands have bundles of their own (`docs/decisions/33-bundle.md`). */
 function loadRunner([first = ""]: readonly string[]): Promise<typeof import("./run.ts")> {

@@ -4,7 +4,9 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";
 import { allCommands, commandFor, commandTable } from "../../src/cli/command-table.ts";
-import { addHelp, helpText } from "../../src/cli/help.ts";
+import { addHelp, helpText, topicText } from "../../src/cli/help.ts";
+import { exitCodes } from "../../src/cli/lib/exit-codes.ts";
+import { withSigners } from "../../src/cli/members/change.ts";
 import { splitDelay } from "../../src/cli/trees/import-command.ts";
 import { cliPage } from "../support/cli-page.ts";
 
@@ -36,18 +38,38 @@ test("a command loads only its own row, and the help and unknown commands load n
     assert.equal(commandFor(args), undefined);
 });
 
-test("the help starts with the everyday commands, and lists the advanced ones last", () => {
-  const names = [...helpText(1000).matchAll(/^ {2}([a-z-]+)/gm)].map(([, name]) => name);
-  assert.deepEqual(names.slice(0, 7), [
-    "serve",
-    "publish",
-    "get",
-    "ls",
-    "import",
-    "start",
-    "status",
-  ]);
-  assert.match(helpText(1000), /\nAdvanced:\n {2}ref .*\n( {2}.*\n)* {2}simulate .*\n\nOptions:/);
+test("the first help fits on one screen, and the topics have every other command", () => {
+  const namesIn = (text = "") =>
+    [...text.matchAll(/^ {2}([a-z][a-z-]*)/gm)].map(([, name]) => name);
+  const lines = helpText(80).trimEnd().split("\n");
+  assert.ok(lines.length <= 24 && lines.every(({ length }) => length <= 80), helpText(80));
+  assert.equal(namesIn(helpText()).length, 15);
+  for (const code of Object.values(exitCodes))
+    assert.match(helpText(), new RegExp(`\\s${code} [a-z]`));
+  const topics = /a topic: (.*)/.exec(helpText(1000))?.[1]?.split(", ") ?? [];
+  const all = allCommands.map(({ name }) => name);
+  assert.deepEqual(
+    topics.flatMap((topic) => namesIn(topicText(topic))),
+    all,
+  );
+  assert.deepEqual(namesIn(topicText("all")), all);
+  assert.ok(
+    all.every((name) => topicText(name) === undefined),
+    "no topic hides a command",
+  );
+});
+
+test("--key works wherever --sign-with does", async () => {
+  const check = (command: Command): void => {
+    const flags = command.options.map(({ long }) => long);
+    assert.ok(flags.includes("--key") || !flags.includes("--sign-with"), command.name());
+    command.commands.forEach(check);
+  };
+  check(await programOf());
+  const command = withSigners(new Command()).parse(["--sign-with", "a", "--key", "b"], {
+    from: "user",
+  });
+  assert.deepEqual(command.opts()["signWith"], ["a", "b"]);
 });
 
 test("the help fits the terminal, and loses no word at any width", () => {

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Argument, Command, CommanderError, type Option } from "commander";
-import { commandFor } from "../../src/cli/command-table.ts";
-import { computed, type Hint, hintsIn, sourceHints } from "../support/hints.ts";
+import { allCommands, commandFor } from "../../src/cli/command-table.ts";
+import { topicText } from "../../src/cli/help.ts";
+import { computed, type Hint, hintsIn, sourceHints, sourceTexts } from "../support/hints.ts";
 
 /** Removes a command's effects, and lets a placeholder in capitals pass for any value. */
 function disarm(command: Command): void {
@@ -26,6 +27,8 @@ function disarm(command: Command): void {
 
 /** Returns why the real definitions refuse a command. */
 async function parseFault({ words, isMention }: Hint): Promise<string | undefined> {
+  if (words[0] === "help")
+    return words[1] === "COMMAND" || topicText(words[1] ?? "") ? undefined : "no such topic";
   const program = new Command("smalti").enablePositionalOptions();
   (await commandFor(words)?.load())?.(program);
   disarm(program);
@@ -57,4 +60,46 @@ test("that check refuses unknown commands, options and values, and missing argum
     const [hint] = hintsIn(`it failed; run: smalti ${command}, and retry`);
     assert.ok(hint !== undefined && (await parseFault(hint)) !== undefined, command);
   }
+});
+
+/** The commands through which a message of these sources reaches users. The first match counts. */
+const audiences: readonly (readonly [source: RegExp, commands: string])[] = [
+  [/own-signatures|rule-survey/, "publish key"],
+  [/^app\/client\/web-root|^cli\/export/, "export"],
+  [/^app\/client\/(copy|download)/, "get"],
+  [/^app\/(client\/import-run|shared\/import)|^cli\/trees\/import/, "import"],
+  [/^app\/client\/watch|^cli\/serve/, "serve"],
+  [/^app\/host\/light|^cli\/trees\/light/, "light"],
+  [/^app\/client\/(changes|update|publish|builders)/, "publish import"],
+  [/^app\/shared\/trust-files|^app\/host\/(config|node|store)/, "start"],
+  [/^cli\/threshold-keys/, "key"],
+  [/^cli\/takedowns/, "takedown"],
+  [/^cli\/diagnostics|^app\/\w+\/health/, "check why key"],
+];
+
+test("every option that a message names exists in a command that can print it", async () => {
+  const program = new Command("smalti");
+  for (const { load } of allCommands) (await load())(program);
+  const flagsOf = (command: Command): string[] => [
+    ...command.options.flatMap(({ long }) => long ?? []),
+    ...command.commands.flatMap(flagsOf),
+  ];
+  const faults = sourceTexts(" --").flatMap(({ file, text }) => {
+    const names = audiences.find(([source]) => source.test(file))?.[1].split(" ");
+    const known = [
+      "--help",
+      "--version",
+      ...program.commands.filter((one) => names?.includes(one.name()) ?? true).flatMap(flagsOf),
+    ];
+    // Whole commands are parsed above, or belong to other programs.
+    const prose = text.replace(
+      /\b(smalti|gpg|pacman-key|pip's|npm|git|nix|rsync|apt-get|curl|publish) [^;,()]*/g,
+      (command) => (command.startsWith("publish with") ? command : ""),
+    );
+    const named = prose.match(/(?<= )--[a-z][a-z0-9-]*[a-z0-9]\b/g) ?? [];
+    return named
+      .filter((flag) => !known.includes(flag))
+      .map((flag) => `${file}: ${flag} in ${text}`);
+  });
+  assert.equal(faults.join("\n"), "");
 });

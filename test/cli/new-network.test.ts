@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isNewNetwork } from "../../src/app/client/changes/listed-changes.ts";
+import { isNewNetwork } from "../../src/app/client/verify/index.ts";
 import { JsonServers } from "../support/http/json-servers.ts";
 
 test("a network is not new while its servers are about to serve a height", async (t) => {

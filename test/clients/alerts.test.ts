@@ -45,6 +45,8 @@ const troubles: Readonly<Record<string, Series>> = {
     ['smalti_import_consecutive_failures{tree="debian"}', "1x60 2x60 3x60"],
     ['smalti_import_consecutive_failures{tree="npm"}', "2x180"],
   ],
+  SmaltiProblem: [['smalti_finding{code="update-stuck",severity="problem"}', "1x180"]],
+  SmaltiWarning: [['smalti_finding{code="disk-low",severity="warning"}', "1x180"]],
 };
 
 describe("alerts and dashboard for Prometheus", () => {

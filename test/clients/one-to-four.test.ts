@@ -15,6 +15,8 @@ describe("a maintainer starts alone, and adds three servers", () => {
   let machines: Machines;
   let first: Terminal;
   let link = "";
+  const growth = new Page("docs/start/one-to-four.md");
+  const operators = new Map<string, Terminal>();
   const local = (path: string): string => join(first.directory, path);
 
   before(async () => {
@@ -73,20 +75,19 @@ describe("a maintainer starts alone, and adds three servers", () => {
   });
 
   test("docs/start/one-to-four.md", async () => {
-    const page = new Page("docs/start/one-to-four.md");
     await follow(first, ["kill $!; wait $!"]);
-    assert.doesNotMatch(await follow(first, page.next("first")), /loopback/);
-    const commands = page.next("new");
+    assert.doesNotMatch(await follow(first, growth.next("first")), /loopback/);
+    const commands = growth.next("new");
     const prepare = async (NAME: string): Promise<void> => {
       const terminal = machines.terminal(`${NAME}.example`, "operator");
+      operators.set(NAME, terminal);
       cpSync(local("genesis.json"), join(terminal.directory, "genesis.json"));
       await follow(terminal, commands, { NAME });
       cpSync(join(terminal.directory, `${NAME}.join`), local(`${NAME}.join`));
     };
     await Promise.all(joiners.map(prepare));
-    assert.match(await follow(first, page.next("first")), /first was the only writer.*once knew/);
+    assert.match(await follow(first, growth.next("first")), /first was the only writer.*once knew/);
     assert.match(await follow(first, ["smalti member ls"]), /4 writers, f = 1/);
-    page.assertDone();
   });
 
   test("serve keeps publishing, and the first link works with another host", async () => {
@@ -110,5 +111,22 @@ describe("a maintainer starts alone, and adds three servers", () => {
       `ssh-keygen -Y verify -f signers -I old -n file -s signature <${release}`,
     ]);
     await assertAptDownloads(2);
+  });
+
+  test("commands work on another writer, and serve moves there", async () => {
+    const second = operators.get("b") as Terminal;
+    assert.match(
+      await follow(second, ["smalti member ls", "smalti cat debian/news", "smalti check"]),
+      /4 writers.*grown.*first does not respond/s,
+    );
+    const key = ".smalti/config/keys/publisher.json";
+    cpSync(local(key), join(second.directory, key));
+    await follow(second, [
+      "kill $!; wait $!",
+      ...growth.next("new"),
+      "echo moved >debian/news",
+      'curl -s d.example:8080/debian/news # wait for "moved"',
+    ]);
+    growth.assertDone();
   });
 });

@@ -144,7 +144,7 @@ const stories = {
     await host.start();
     await sleep(60_000);
     assert.match(String(await host.get(".smalti/status.json")), /waits for the change list/);
-    await assert.rejects(host.remote("check"), /waits for a change list|NO_SERVER/);
+    await assert.rejects(host.remote("check"), /waits for the change list|NO_SERVER/);
   },
   async unnoticedLoss(host: SoleHost): Promise<void> {
     await rm(largePath(host.data, sha256Text("new".repeat(100_000))));

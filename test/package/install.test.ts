@@ -70,6 +70,20 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
     assert.match(run("git", "npx", "smalti", "demo"), works);
   });
 
+  test("npm pack git+URL, then npm install --global FILE", () => {
+    const packed = run("pack", "npm", "pack", `git+file://${root.replace(/\/$/, "")}`).trim();
+    const prefix = join(work, "pack", "prefix");
+    run("pack", "npm", "install", "--global", "--prefix", prefix, `./${packed}`);
+    assert.match(run("pack", join(prefix, "bin", "smalti"), "testnet", "-o", "net"), /w0/);
+  });
+
+  test("npm link in a clone", () => {
+    const prefix = join(work, "link", "prefix");
+    const script = 'cd "$0" && npm_config_prefix="$1" npm link --ignore-scripts';
+    run("link", "sh", "-c", script, root, prefix);
+    assert.match(run("link", join(prefix, "bin", "smalti"), "testnet", "-o", "net"), /w0/);
+  });
+
   test("programs compile against its types, without skipLibCheck", () => {
     const { version } = JSON.parse(
       readFileSync(join(root, "node_modules/@types/node/package.json"), "utf8"),

@@ -23,6 +23,7 @@ const others = new Set([
   "SMALTI_HOME",
   "SMALTI_GENESIS",
   "SMALTI_KEY",
+  "SMALTI_MIRROR_TREES",
   "SMALTI_STATE",
   "XDG_STATE_HOME",
   "NO_COLOR",

@@ -44,17 +44,26 @@ function stringsIn(node: ts.Node, into: string[] = []): readonly string[] {
   return into;
 }
 
-/** Returns the commands in all strings and pages of `src`. The completion scripts are programs, not messages. */
-export function sourceHints(): readonly (Hint & { readonly file: string })[] {
+/** Returns all strings and pages of `src` that contain a marker. The completion scripts are programs, not messages. */
+export function sourceTexts(
+  marker: string,
+): readonly { readonly file: string; readonly text: string }[] {
   const source = fileURLToPath(new URL("../../../src", import.meta.url));
   return readdirSync(source, { recursive: true, encoding: "utf8" })
     .filter((file) => /\.(ts|html)$/.test(file) && !file.endsWith("completion-command.ts"))
     .flatMap((file) => {
       const text = readFileSync(join(source, file), "utf8");
-      if (!text.includes("smalti ")) return [];
+      if (!text.includes(marker)) return [];
       const texts = file.endsWith(".ts")
         ? stringsIn(ts.createSourceFile(file, text, ts.ScriptTarget.Latest))
         : [text];
-      return texts.flatMap(hintsIn).map((hint) => ({ ...hint, file }));
+      return texts.filter((one) => one.includes(marker)).map((one) => ({ file, text: one }));
     });
+}
+
+/** Returns the commands in all messages. */
+export function sourceHints(): readonly (Hint & { readonly file: string })[] {
+  return sourceTexts("smalti ").flatMap(({ file, text }) =>
+    hintsIn(text).map((hint) => ({ ...hint, file })),
+  );
 }

@@ -6,6 +6,7 @@ import { compareFiles } from "./files.ts";
 import { assertNobodyFramed, assertNotBackdated, assertWithheld } from "./invariants.ts";
 import { isShareLie, type Lie, mayLackPast } from "./model.ts";
 import { Observer } from "./observer.ts";
+import { assertOutagesNamed } from "./outages.ts";
 import { assertSecrecy } from "./secrecy.ts";
 import { assertEpochsClosed, assertIdle, assertVerdict } from "./settled.ts";
 import { disturb } from "./steps/accidents.ts";
@@ -100,8 +101,9 @@ async function checkEach(world: World): Promise<void> {
       throw new Error(`${String(error)}: ${why}`);
     });
   }
+  await assertOutagesNamed(world);
   for (const host of kept) {
-    await host.kill();
+    if (host.isRunning) await host.kill();
     if (!mayLackPast(world.model, host.name)) await world.run(["fsck", "--home", host.home]);
   }
 }

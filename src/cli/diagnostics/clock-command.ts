@@ -29,7 +29,7 @@ export function clockCommand(program: Command): void {
 }
 
 async function clock(options: ClockOptions): Promise<void> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadNewestTrust(options, { mayBeStale: true });
   const reading = await readClocks(trust);
   const { agreed, clocks, responses } = reading;
   if (options.report !== undefined)

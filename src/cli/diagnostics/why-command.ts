@@ -12,6 +12,7 @@ import {
   fetchTimeline,
   isDone,
   isStillEncrypted,
+  observeHosts,
   unusableKeys,
 } from "../../app/client/health/index.ts";
 import { listEmbargoes } from "../../app/client/publish/index.ts";
@@ -25,6 +26,7 @@ import { releasedTreeName } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
+import { findingText } from "../lib/print-findings.ts";
 import { fetchEpochReport, loadNewestTrust } from "../members/change.ts";
 
 /** `smalti why`: explains what an update, a change, a tree or a register is waiting for. */
@@ -50,7 +52,7 @@ interface WhyOptions extends CommonOptions {
 async function why(target: string, options: WhyOptions): Promise<void> {
   const trust = await loadNewestTrust(options);
   if (options.before !== undefined) return compare([target, options.before], trust, options);
-  const explanations = await explain(target, trust, options);
+  const explanations = await explainWithHosts(target, trust, options);
   if (options.output === "json") return printJson(explanations);
   for (const { what: subject, reasons, isRefused } of explanations) {
     const colour = isRefused ? pc.red : pc.green;
@@ -62,12 +64,30 @@ async function why(target: string, options: WhyOptions): Promise<void> {
   }
 }
 
+/** Adds the findings about the writers: as the cause if publishing is halted, and otherwise as warnings. */
+async function explainWithHosts(
+  target: string,
+  trust: EpochTrust,
+  options: CommonOptions,
+): ReturnType<typeof explain> {
+  if (target.startsWith("ref:")) return [await explainRegister(target.slice("ref:".length), trust)];
+  const [specific, hosts] = await Promise.allSettled([
+    explain(target, trust, options),
+    observeHosts(trust, { mode: "probe", settleMs: 3000 }),
+  ]);
+  const findings = hosts.status === "fulfilled" ? hosts.value.findings : [];
+  if (specific.status === "fulfilled" && findings.some(({ code }) => code === "publishing-halted"))
+    return [...specific.value, { what: "any new update needs a quorum", reasons: findings }];
+  for (const finding of findings) printStderr(findingText(finding));
+  if (specific.status === "rejected") throw specific.reason;
+  return specific.value;
+}
+
 async function explain(
   target: string,
   trust: EpochTrust,
   options: CommonOptions,
 ): Promise<readonly (Explanation & { readonly isRefused?: true })[]> {
-  if (target.startsWith("ref:")) return [await explainRegister(target.slice("ref:".length), trust)];
   const waiting = await fetchStableReports(trust);
   if (!waiting.isSettled)
     printStderr("smalti: the state is changing quickly, so this report may already be out of date");

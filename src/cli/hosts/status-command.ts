@@ -1,8 +1,7 @@
-import { readdir } from "node:fs/promises";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import { type Config, homeOf, loadConfig } from "../../app/host/config/index.ts";
+import { observeHosts, stateFindings } from "../../app/client/health/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import {
   call,
   type HostStatus,
@@ -10,22 +9,17 @@ import {
   readProtocolStatus,
   statusReportEndpoint,
 } from "../../app/shared/api/index.ts";
+import type { HealthFinding } from "../../app/shared/health/index.ts";
+import { bySeverity } from "../../app/shared/health/index.ts";
 import { messageOf } from "../../core/base/index.ts";
 import type { FaultBudget } from "../../core/consensus/index.ts";
-import type { Trust } from "../../core/proof/index.ts";
-import { loadKeyFile } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
-import {
-  type CommonOptions,
-  homeDirectory,
-  loadTrust,
-  secondsFlag,
-  selectServers,
-  withOutput,
-  withTrust,
-} from "../lib/context.ts";
+import { type CommonOptions, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
+import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { findingText } from "../lib/print-findings.ts";
 import { protocolLines, targetVersion } from "../lib/protocol-text.ts";
+import { loadNewestTrust } from "../members/change.ts";
 import { crawlHosts, drawOverlay } from "../members/overlay-view.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
@@ -49,9 +43,10 @@ export function statusCommand(program: Command): void {
     )
     .option("--overlay", "show the replication tree: which host follows which, as they report it")
     .action(async (options: StatusFlags) => {
-      const servers = await serversToShow(options);
+      const trust = await loadNewestTrust(options, { mayBeStale: true });
+      const servers = await hostsToShow(options, trust);
       if (options.overlay === true) await showOverlay(servers, options);
-      else await showHosts(servers, options);
+      else await showHosts(servers, trust, options);
     });
 }
 
@@ -64,18 +59,30 @@ interface StatusFlags extends CommonOptions {
 
 async function showHosts(
   servers: readonly string[],
-  { output, watch = false, wait }: StatusFlags,
+  trust: EpochTrust,
+  options: StatusFlags,
 ): Promise<void> {
+  const { output, watch = false, wait } = options;
   if (wait !== undefined && !(await waitUntilReady(servers, wait * 1000)))
     process.exitCode = exitCodes.incomplete;
   for (;;) {
-    const rows = await Promise.all(servers.map(statusRow));
+    const [rows, findings] = await Promise.all([
+      Promise.all(servers.map(statusRow)),
+      knownFindings(servers, trust, options),
+    ]);
     if (output === "json")
-      printJson(rows.map(({ server, status, error }) => ({ ...(status ?? { error }), server })));
+      printJson(
+        rows.map(({ server, status, error }) => ({
+          ...(status ?? { error }),
+          server,
+          findings: findings.of(server),
+        })),
+      );
     else {
       showStatus(rows, watch);
       showProtocol(rows);
       warnIfNewestIsWeak(rows);
+      for (const finding of findings.all) printStderr(findingText(finding));
     }
     if (!watch) {
       if (rows.some((row) => row.status === undefined)) process.exitCode = exitCodes.incomplete;
@@ -83,6 +90,31 @@ async function showHosts(
     }
     await sleep(1000);
   }
+}
+
+/** The findings of `check`, without its probes. `of` selects those about one server, and about the whole network. */
+async function knownFindings(
+  others: readonly string[],
+  trust: EpochTrust,
+  options: StatusFlags,
+): Promise<{
+  readonly all: readonly HealthFinding[];
+  of(server: string): readonly HealthFinding[];
+}> {
+  const hosts = await observeHosts(trust, { others, mode: "known" });
+  const state = await stateFindings(trust, hosts.servers, { isPatient: false });
+  const all = (
+    await withPrivateFindings(bySeverity([...hosts.findings, ...state]), options, trust)
+  ).filter(({ severity }) => severity !== "note");
+  const nameOf = (server: string): string =>
+    trust.network.writers[hosts.writers.findIndex(({ url }) => url === server)]?.name ?? server;
+  return {
+    all,
+    of: (server) =>
+      all.filter(
+        ({ host }) => host === undefined || host === nameOf(server) || host.endsWith(`(${server})`),
+      ),
+  };
 }
 
 /** Delay before the first progress message, and the minimum interval between two, milliseconds. */
@@ -140,43 +172,6 @@ async function showOverlay(
   const hosts = await crawlHosts(servers);
   if (output === "json") printJson(hosts);
   else for (const line of drawOverlay(hosts)) printLine(line);
-}
-
-/**
- * The servers of `--from`, in that order. By default: the host of this home directory, then the writers, then the hosts
- * in its subdirectories.
- */
-async function serversToShow(options: CommonOptions): Promise<readonly string[]> {
-  const trust = await loadTrust(options);
-  const servers = selectServers(options, trust);
-  if (options.from !== undefined) return servers;
-  const own = await ownServer(homeDirectory(options), trust);
-  return [...new Set([...own, ...servers, ...(await hostsBelow(options))])];
-}
-
-/**
- * The URL of this home directory's host; empty if there is none. A writer gets its URL from the genesis, so that it is
- * listed once.
- */
-async function ownServer(home: string, { network }: Trust): Promise<readonly string[]> {
-  const config = await loadConfig(home).catch(() => undefined);
-  if (config === undefined) return [];
-  const keyFile = join(homeOf(home, config).keysDirectory, "node.json");
-  const key = await loadKeyFile(keyFile, "node").catch(() => undefined);
-  const writer = network.writers.find(({ nodeKey }) => nodeKey === key?.publicKey);
-  return [(writer?.http ?? listenUrl(config)).replace(/\/+$/, "")];
-}
-
-const listenUrl = ({ http }: Config): string => `http://${http.listen}`;
-
-/** URLs of the hosts whose homes are subdirectories of this one, as in a testnet. */
-async function hostsBelow(options: CommonOptions): Promise<readonly string[]> {
-  const home = homeDirectory(options);
-  const names = await readdir(home).catch(() => []);
-  const configs = await Promise.all(
-    names.sort().map((name) => loadConfig(join(home, name)).catch(() => undefined)),
-  );
-  return configs.flatMap((config) => (config === undefined ? [] : [listenUrl(config)]));
 }
 
 interface StatusRow {

@@ -10,14 +10,17 @@ import {
   ForkError,
   HopFile,
   type Lie,
+  LocalHostFiles,
   MarkFile,
   type MarkStore,
   MirrorClient,
+  requestQuorum,
   WritersClock,
 } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { extractCredentials } from "../../app/shared/http/index.ts";
+import { extractCredentials, ServerError } from "../../app/shared/http/index.ts";
 import { loadGenesis } from "../../app/shared/trust-files/index.ts";
+import { hasCode, messageOf } from "../../core/base/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
 import {
@@ -56,7 +59,7 @@ function userDirectory(): string {
 }
 
 export function homeDirectory(options: CommonOptions): string {
-  return options.home ?? process.env["SMALTI_HOME"] ?? join(userDirectory(), ".smalti");
+  return options.home ?? (process.env["SMALTI_HOME"] || join(userDirectory(), ".smalti"));
 }
 
 export function withHome(command: Command): Command {
@@ -147,7 +150,7 @@ export async function saveEvidence(error: unknown): Promise<readonly string[]> {
 /** The directory in which a client stores the newest state that it has seen. */
 export function stateDirectory(options: CommonOptions): string {
   const base = process.env["XDG_STATE_HOME"] || join(userDirectory(), ".local", "state");
-  return options.state ?? process.env["SMALTI_STATE"] ?? join(base, "smalti");
+  return options.state ?? (process.env["SMALTI_STATE"] || join(base, "smalti"));
 }
 
 function firstExisting(candidates: readonly (string | undefined)[]): string | undefined {
@@ -158,7 +161,7 @@ function firstExisting(candidates: readonly (string | undefined)[]): string | un
 export function genesisPath(options: CommonOptions): string {
   const home = homeDirectory(options);
   const candidates = [join(home, "config", "genesis.json"), join(home, "genesis.json")];
-  const given = options.genesis ?? process.env["SMALTI_GENESIS"];
+  const given = options.genesis ?? (process.env["SMALTI_GENESIS"] || undefined);
   refuseSecretAsGenesis(given);
   return given ?? firstExisting(candidates) ?? candidates[0] ?? "";
 }
@@ -179,9 +182,11 @@ export async function loadTrust(options: CommonOptions): Promise<EpochTrust> {
 export async function loadClientState(
   options: CommonOptions,
 ): Promise<{ readonly trust: EpochTrust; readonly marks: MarkStore }> {
-  const network = options.linked?.network ?? (await loadGenesis(genesisPath(options)));
+  const network =
+    options.linked?.network ?? (await loadGenesis(genesisPath(options)).catch(suggestGenesisFlag));
   const hops = new HopFile(stateDirectory(options), network.group);
-  const store = { read: () => hops.read(), write: lenientHops(hops) };
+  const local = new LocalHostFiles(homeDirectory(options), network.group);
+  const store = { read: async () => local.extend(await hops.read()), write: lenientHops(hops) };
   const trust = await EpochTrust.restore({ network, verifier: new Ed25519Verifier() }, store);
   const marks = lenientMarks(new MarkFile(stateDirectory(options), network.group));
   const recorder = new MirrorClient({ trust, servers: [], marks });
@@ -195,6 +200,12 @@ export async function loadClientState(
         ),
       );
   return { trust, marks };
+}
+
+function suggestGenesisFlag(error: unknown): never {
+  throw hasCode(error, "GENESIS_MISSING")
+    ? new ConfigError("GENESIS_MISSING", `${messageOf(error)}, or pass its path with --genesis`)
+    : error;
 }
 
 /** Ignores system errors: without the file, the next run fetches the hops (epoch-change proofs) again. */
@@ -220,15 +231,49 @@ export function usesWritersClock({ linked }: CommonOptions, { network }: Trust):
   return network.writers.every(({ http }) => servers.includes(http.replace(/\/+$/, "")));
 }
 
-/** Creates a client that reports rejected servers on standard error. */
+/** The servers to read from: by default also the host of the home directory, which may be the only one in reach. */
+async function readingServers(options: CommonOptions, trust: Trust): Promise<readonly string[]> {
+  const isChosen = (options.from ?? options.linked) !== undefined;
+  const local = isChosen
+    ? []
+    : await new LocalHostFiles(homeDirectory(options), trust.network.group).urls();
+  return [...new Set([...selectServers(options, trust), ...local])];
+}
+
+/** Advances to the newest epoch that a server proves, and asks its writers too. Returns whether any server responded. */
+export async function advanceTrust(trust: EpochTrust, options: CommonOptions): Promise<boolean> {
+  const asked = new Set<string>();
+  const responded = new Set<string>();
+  for (let hasResponse = false; ; ) {
+    const servers = await readingServers(options, trust);
+    const chosen = selectServers(options, trust);
+    // The local host does not count unless it is a writer: it may be cut off.
+    hasResponse ||= chosen.some((server) => responded.has(server));
+    if (servers.every((server) => asked.has(server))) return hasResponse;
+    for (const server of servers) asked.add(server);
+    // Any single server may be lagging or dishonest.
+    await requestQuorum(servers, async (server, signal) => {
+      await trust.advance(server, { timeoutMs: 3000, signal }).catch((error: unknown) => {
+        // The first release has no epochs.
+        if (!(error instanceof ServerError && error.status === 404)) throw error;
+      });
+      responded.add(server);
+    });
+    hasResponse ||= chosen.some((server) => responded.has(server));
+  }
+}
+
+/** Creates a client that reports rejected servers on standard error. `prepare` runs before the servers are chosen. */
 export async function openClient(
   options: CommonOptions,
+  prepare?: (trust: EpochTrust) => Promise<unknown>,
 ): Promise<{ readonly trust: EpochTrust; readonly client: MirrorClient }> {
   const { trust, marks } = await loadClientState(options);
   const onLie = ({ server, detail }: Lie): void =>
     printStderr(`smalti: rejected ${server}: ${detail}`);
   const { maxAge: maxAgeS = Number.POSITIVE_INFINITY } = options;
-  const servers = selectServers(options, trust);
+  await prepare?.(trust);
+  const servers = await readingServers(options, trust);
   const file = new ClockFile(stateDirectory(options), trust.network.group);
   const onWrong = (aheadMs: number): void =>
     printStderr(

@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { protocolVersions } from "../../core/base/index.ts";
 
 /** Parses a protocol version that this release supports, for commander. */
@@ -12,18 +12,25 @@ export function protocolFlag(text: string): number {
 /** Adds the options that select the rules of a new network. */
 export function withRules(command: Command): Command {
   return command
-    .option(
-      "--protocol <n>",
-      "protocol version; use 1 if any host runs a release before 0.3.0",
-      protocolFlag,
-      protocolVersions.newest,
+    .addOption(
+      new Option(
+        "--protocol <n>",
+        "protocol version; use 1 if any host runs a release before 0.3.0",
+      )
+        .argParser(protocolFlag)
+        .default(protocolVersions.newest)
+        .hideHelp(),
     )
-    .option(
-      "--embargoes",
-      "with --protocol 1: enable embargoed releases; later versions always support them",
+    .addOption(
+      new Option(
+        "--embargoes",
+        "with --protocol 1: enable embargoed releases; later versions always support them",
+      ).hideHelp(),
     )
-    .option(
-      "--joint-keys",
-      "with --protocol 1: enable threshold keys; later versions always support them",
+    .addOption(
+      new Option(
+        "--joint-keys",
+        "with --protocol 1: enable threshold keys; later versions always support them",
+      ).hideHelp(),
     );
 }

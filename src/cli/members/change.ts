@@ -41,6 +41,7 @@ import { type SignedChange, signChange, signProposed } from "../../core/mirror/i
 import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import {
+  advanceTrust,
   type CommonOptions,
   loadRoleKey,
   loadTrust,
@@ -58,9 +59,18 @@ export interface SignerOptions extends CommonOptions {
   readonly signWith?: readonly string[];
 }
 
+/** Adds `--key`, which adds one file to `--sign-with`. */
+export function withKeyAlias(command: Command): Command {
+  return command
+    .option("--key <file>", "the same as --sign-with, for one key file")
+    .on("option:key", (file: string) => {
+      command.setOptionValue("signWith", [...(command.opts<SignerOptions>().signWith ?? []), file]);
+    });
+}
+
 /** Adds the options of a command that administrators sign. */
 export function withSigners(command: Command): Command {
-  return withOutput(withTrust(command)).option(
+  return withKeyAlias(withOutput(withTrust(command))).option(
     "--sign-with <file...>",
     "key files of administrators (default: keys/administrator.json in the home directory); others can sign later with: smalti member sign ID",
   );
@@ -121,15 +131,18 @@ export function requestEpochReport(server: string, signal: AbortSignal): Promise
 
 /**
  * Loads the genesis, and advances it to the newest epoch that a server proves: the writers of the genesis may all be
- * gone.
+ * gone. Throws NO_SERVER if none responds, unless the result `mayBeStale`.
  */
-export async function loadNewestTrust(options: CommonOptions): Promise<EpochTrust> {
+export async function loadNewestTrust(
+  options: CommonOptions,
+  { mayBeStale = false }: { readonly mayBeStale?: boolean } = {},
+): Promise<EpochTrust> {
   const trust = await loadTrust(options);
-  // Any single server may be lagging or dishonest.
-  await requestQuorum(selectServers(options, trust), (server, signal) =>
-    trust.advance(server, { timeoutMs: 3000, signal }),
+  if ((await advanceTrust(trust, options)) || mayBeStale) return trust;
+  throw new CodedError(
+    "NO_SERVER",
+    `no server responded (${selectServers(options, trust).join(", ")}), and epoch ${trust.network.epoch}, the newest known here, may have ended; name any running host with --from`,
   );
-  return trust;
 }
 
 /** Signs a change, submits it to consensus, and prints the outcome. */

@@ -8,6 +8,7 @@ import { limits } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import {
   type EpochConfiguration,
+  epochOf,
   isFaultIntolerant,
   labelNames,
   lineageOf,
@@ -383,7 +384,12 @@ async function showEpoch(options: CommonOptions): Promise<void> {
   const trust = await loadNewestTrust(options);
   const report = await fetchEpochReport(options, trust);
   const { lines, notReady } = await protocolOverview(report, trust, options);
-  if (options.output === "json") return printJson({ ...report, notReady });
+  if (options.output === "json")
+    return printJson({
+      ...report,
+      erased: erasersOf(report, trust.network).map(({ nodeKey }) => nodeKey),
+      notReady,
+    });
   const { configuration, sinceMs, sinceSize, announced, isEnding } = report;
   const { epoch, faults, members } = configuration;
   const quorum = quorumOf(faults);
@@ -405,11 +411,21 @@ async function showEpoch(options: CommonOptions): Promise<void> {
     if (kind === "unconfirmed" || kind === "not-received") printLine(`${why}: ${next}`);
 }
 
+/** A writer that is new, or keeps its keys, reports an erasure too, although it has erased nothing. */
+function erasersOf(
+  { configuration: { epoch }, erased }: EpochReport,
+  network: Network,
+): Network["writers"] {
+  const keysInUse = epochOf(network, epoch)?.writers.map(({ blockKey }) => blockKey);
+  return (epochOf(network, epoch - 1)?.writers ?? []).filter(
+    ({ nodeKey, blockKey }) => erased.includes(nodeKey) && !keysInUse?.includes(blockKey),
+  );
+}
+
 /** Describes the current window of vulnerability (docs/concepts/epochs.md). */
-function windowText(
-  { configuration, sinceMs, nowMs, erased, transferred }: EpochReport,
-  { parent }: Network,
-): string {
+function windowText(report: EpochReport, network: Network): string {
+  const { configuration, sinceMs, nowMs, erased, transferred } = report;
+  const { parent } = network;
   const quorum = quorumOf(configuration.faults);
   const hours = ((Math.max(nowMs, sinceMs) - sinceMs) / 3_600_000).toFixed(1);
   const { epoch, members, faults } = configuration;
@@ -419,11 +435,13 @@ function windowText(
   const complete = parent?.at.refounded === undefined ? (transferred?.length ?? quorum) : quorum;
   if (erased.length >= quorum && complete < quorum)
     return `${currentText}\nepoch ${epoch - 1} is still open: ${complete} of the ${quorum} writers needed report that they have all its data; keep replaced writers running`;
-  const isClosed = erased.length >= quorum;
-  const previousText = isClosed
-    ? `epoch ${epoch - 1} is closed: ${erased.length} writers report that they erased its keys`
-    : `epoch ${epoch - 1} is still open: ${erased.length} of the ${quorum} writers needed report that they erased its keys`;
-  return `${currentText}\n${previousText}`;
+  const erasers = erasersOf(report, network);
+  const others = epochOf(network, epoch - 1)?.writers.filter((one) => !erasers.includes(one)) ?? [];
+  const rest =
+    others.length === 0
+      ? ""
+      : `; those of ${others.map(({ name }) => name).join(", ")} may still exist`;
+  return `${currentText}\nepoch ${epoch - 1} is ${erased.length >= quorum ? "closed" : "still open"}: ${erasers.length} writers report that they erased its keys${rest}`;
 }
 
 async function verifyEpochs(options: CommonOptions): Promise<void> {

@@ -1,4 +1,5 @@
 import { type Command, Option } from "commander";
+import { fetchListedMirrors } from "../../app/client/health/index.ts";
 import { pollMirrors } from "../../app/client/registers/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
@@ -10,7 +11,6 @@ import {
   thresholdSystem,
 } from "../../core/quorum/index.ts";
 import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
-import { fetchListedMirrors } from "../lib/listed-mirrors.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 import { loadNewestTrust } from "./change.ts";
@@ -129,7 +129,7 @@ function show(options: ShowOptions): void {
 async function poll(options: CommonOptions): Promise<void> {
   const trust = await loadNewestTrust(options);
   const urls = [
-    ...new Set([...selectServers(options, trust), ...(await fetchListedMirrors(trust))]),
+    ...new Set([...selectServers(options, trust), ...(await fetchListedMirrors(trust)).urls]),
   ];
   const { system, mirrors, answers: responses, height } = await pollMirrors(urls);
   const rows = [...responses].map(([member, served]) => ({

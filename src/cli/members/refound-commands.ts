@@ -73,7 +73,7 @@ export function refoundCommand(epoch: Command): void {
 
 /** Forgets the newest state seen by this client, since the network was refounded from an older one. */
 async function accept(options: CommonOptions): Promise<void> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadNewestTrust(options, { mayBeStale: true });
   const { network } = trust;
   const { path } = new MarkFile(stateDirectory(options), network.group);
   const client = new MirrorClient({ trust, servers: selectServers(options, trust) });

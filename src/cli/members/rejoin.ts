@@ -38,7 +38,7 @@ import { provenSplit } from "./splits-report.ts";
 
 /** `smalti split rejoin`: submits to this group what the other one published since the split. */
 export async function rejoin(options: CommonOptions & { readonly other: string }): Promise<void> {
-  const to = await loadNewestTrust(options);
+  const to = await loadNewestTrust(options, { mayBeStale: true });
   const { verifier } = to;
   const { parent } = firstEpochOf(to.network);
   if (parent === undefined)

@@ -157,7 +157,7 @@ async function collectSplits(options: CommonOptions): Promise<{
   readonly plans: SplitsResponse["plans"];
   readonly splits: readonly Split[];
 }> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadNewestTrust(options, { mayBeStale: true });
   const responses = await Promise.allSettled(
     selectServers(options, trust).map((server) =>
       call(server, splitsEndpoint, {}, { timeoutMs: 3000 }),

@@ -1,4 +1,5 @@
 import { type Command, Option } from "commander";
+import { fetchListedMirrors } from "../../app/client/health/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { type EpochReport, readProtocolStatus } from "../../app/shared/api/index.ts";
 import { CodedError, defined, protocolVersions } from "../../core/base/index.ts";
@@ -17,7 +18,6 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { fetchListedMirrors } from "../lib/listed-mirrors.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { protocolFlag } from "../lib/protocol-flag.ts";
 import { plannedUpgradeText, protocolLines, targetVersion } from "../lib/protocol-text.ts";
@@ -28,6 +28,7 @@ import {
   newRecord,
   type SignerOptions,
   submitSigned,
+  withKeyAlias,
 } from "./change.ts";
 import { newestReport } from "./epoch-report.ts";
 import { readProposal, writeProposal } from "./upgrade-proposal.ts";
@@ -48,7 +49,7 @@ interface UpgradeFlags extends SignerOptions {
 
 /** `smalti epoch upgrade`: raises the protocol version of the next epoch. */
 export function upgradeCommand(epoch: Command): void {
-  withOutput(withTrust(epoch.command("upgrade")))
+  withKeyAlias(withOutput(withTrust(epoch.command("upgrade"))))
     .description(
       "raise the protocol version from the next epoch on; without administrators, a quorum of writers signs with their node keys",
     )
@@ -144,7 +145,7 @@ async function announcementsFor(
   { options, trust, report }: Invocation & { readonly report: EpochReport },
 ): Promise<readonly ProtocolSupport[]> {
   const { force = false } = options;
-  const listed = [...joiningServers(report), ...(await fetchListedMirrors(trust))];
+  const listed = [...joiningServers(report), ...(await fetchListedMirrors(trust)).urls];
   const hosts = await queryHosts([...writerServers(options, trust), ...listed], version);
   const announced = writerReadiness(hosts, version, trust);
   const conflicts = await conflictsAmong(hosts, announced, trust);

@@ -120,7 +120,7 @@ function checkName(name: string): void {
 async function openRegisters(
   options: CommonOptions,
 ): Promise<{ readonly trust: EpochTrust; readonly registers: RegisterClient }> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadNewestTrust(options, { mayBeStale: true });
   if (Number.isFinite(options.maxAge ?? Number.POSITIVE_INFINITY))
     await (await openClient(options)).client.newestHead();
   const { verifier } = trust;

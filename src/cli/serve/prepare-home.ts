@@ -63,7 +63,7 @@ function withEnvironment(flags: HomeFlags): HomeFlags {
   for (const { flag, table, key } of settingsOfFlags) {
     const name = `SMALTI_${table}_${key}`.toUpperCase();
     const value = process.env[name];
-    if (value === undefined) continue;
+    if (!value) continue;
     if ((flags[flag] ?? value) !== value)
       throw new ConfigError("USAGE", `--${flag} contradicts ${name}; remove one of them`);
     if (flag === "listen" && value.endsWith(":0"))

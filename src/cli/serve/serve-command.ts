@@ -2,15 +2,16 @@ import { existsSync, realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { resolveDirectory, Selection } from "../../app/client/local/index.ts";
-import { DirectoryWatcher, publishOnChange } from "../../app/client/watch/index.ts";
+import { resolveDirectory } from "../../app/client/local/index.ts";
+import { TreeGuard } from "../../app/client/watch/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { runHost } from "../hosts/run-host.ts";
-import { homeDirectory, withHome } from "../lib/context.ts";
+import type { CommonOptions } from "../lib/context.ts";
+import { homeDirectory, openClient, secondsFlag, withHome } from "../lib/context.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
-import { exitCodeOf, exitCodes, printStderr } from "../lib/output.ts";
+import { exitCodeOf, exitCodes } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { loadNewestTrust } from "../members/change.ts";
 import { withSelection } from "../trees/filter-flags.ts";
@@ -19,12 +20,15 @@ import { localUrl, publicUrl } from "./addresses.ts";
 import { announceAddresses } from "./announce-addresses.ts";
 import { type HomeFlags, type PreparedHome, prepareHome } from "./prepare-home.ts";
 import { printServing, reportRetry } from "./serve-report.ts";
+import { startWatching } from "./watching.ts";
 
 /** Pauses before the first publication is repeated because too few writers are up. */
 const retryMs = { first: 2000, max: 60_000 };
 
 interface ServeFlags extends PublishFlags, HomeFlags {
   readonly watch?: true;
+  /** Seconds. */
+  readonly quietTime?: number;
 }
 
 /** `smalti serve`: runs a host, and publishes a directory through it. */
@@ -34,6 +38,11 @@ export function serveCommand(program: Command): void {
     .argument("<dir>", "directory to publish")
     .argument("[tree]", "name of the tree (default: the name of the directory)")
     .option("--watch", "keep publishing the directory when it changes")
+    .option(
+      "--quiet-time <time>",
+      "with --watch, how long files must be unchanged before they are published (default: 1s)",
+      secondsFlag,
+    )
     .option(
       "--listen <host:port>",
       "address of the HTTP service; all addresses are saved for later runs (default: 127.0.0.1:8080, or a free port)",
@@ -81,6 +90,11 @@ async function serve(
       "USAGE",
       `${JSON.stringify(tree)} is not a valid tree name; pass one of at most 64 ASCII letters, digits and . _ + -, beginning with a letter or digit: smalti serve DIR TREE`,
     );
+  if (
+    options.quietTime !== undefined &&
+    !(options.watch && options.quietTime >= 1 && options.quietTime <= 86_400)
+  )
+    throw new ConfigError("USAGE", "--quiet-time needs --watch, and takes 1s to 1d");
   const prepared = await prepareHome(home, tree, options);
   // The host outlives its terminal, and the reader of its output.
   process.stdout.removeAllListeners("error").on("error", () => undefined);
@@ -108,51 +122,50 @@ async function publishThrough(
 ): Promise<void> {
   const url = localUrl(addresses);
   const local = { home: home.directory, genesis: home.genesisFile, from: [url] };
-  const { nodeKey, height } = node.status();
+  const { nodeKey, height, group } = node.status();
   await announceAddresses(nodeKey, { home, requested }, local);
   // The committee may grow while this runs.
-  const publishWith = async (more: Partial<PublishFlags> = {}): Promise<void> => {
+  const current = async (): Promise<CommonOptions> => {
     const { writers } = (await loadNewestTrust(local)).network;
-    const from = writers.map((writer) => (writer.nodeKey === nodeKey ? url : writer.http));
+    return {
+      ...local,
+      from: writers.map((writer) => (writer.nodeKey === nodeKey ? url : writer.http)),
+    };
+  };
+  const publishWith = async (more: Partial<PublishFlags> = {}): Promise<void> => {
     await publish(directory, tree, {
       ...flags,
-      ...local,
-      from,
+      ...(await current()),
       linkMirror: publicUrl(addresses),
       refusesEmptyDirectory: true,
       ...more,
     });
   };
-  const watcher = flags.watch && (await startWatching(directory, flags));
+  const guard = new TreeGuard({
+    tree,
+    directory: resolve(directory),
+    file: join(home.directory, "watch", `${group.slice(0, 16)}-${tree}`),
+    deletes: flags.delete === true,
+    connect: async () => openClient(await current()),
+  });
+  const watching =
+    flags.watch && (await startWatching({ ...flags, directory, guard, publishWith }));
+  // A later run with --watch must know what this one has published.
+  const publishOnce = async (): Promise<void> => {
+    const heights: number[] = [];
+    await publishWith({ onPublished: (published) => heights.push(published) });
+    for (const published of heights) await guard.onPublished(published);
+  };
   try {
-    const isPublished = await publishFirst(publishWith, flags.watch === true && height > 0);
+    const isPublished = await publishFirst(
+      watching?.publishAll ?? publishOnce,
+      flags.watch === true && height > 0,
+    );
     printServing(tree, (await loadNewestTrust(local)).network, addresses);
-    if (watcher === undefined) return;
-    await publishOnChange(watcher, {
-      publish: (importer) => publishWith({ importer }),
-      isPublished,
-      warn: printStderr,
-      onFailure: reportRetry,
-      followsLinks: flags.copyLinks === true,
-    });
+    await watching?.follow(isPublished);
   } finally {
-    watcher?.close();
+    watching?.close();
   }
-}
-
-async function startWatching(
-  directory: string,
-  { filter: rules }: ServeFlags,
-): Promise<DirectoryWatcher> {
-  const root = resolve(directory);
-  const watcher = new DirectoryWatcher(
-    root,
-    () => new Selection(root, { rules, usesIgnores: true }).excludes,
-  );
-  await watcher.restart();
-  // The first publication scans everything.
-  watcher.take();
-  return watcher;
 }
 
 /**

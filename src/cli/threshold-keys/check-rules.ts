@@ -1,5 +1,7 @@
-import { findObstacle, overrides } from "../../app/client/health/index.ts";
+import { findObstacle, matchesNothing, overrides } from "../../app/client/health/index.ts";
+import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
+import type { NamedEntry } from "../../core/mirror/index.ts";
 import { type KeyRule, signingRules, writeRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, openClient } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
@@ -71,5 +73,20 @@ async function surveyTrees(
       `smalti: warning: ${ruleText(keyRule)} matches a path that gets no signature: ${why}`,
     );
   }
+  await noteUnmatched(fresh, client, trees);
   for (const note of notes) printStderr(note);
+}
+
+async function noteUnmatched(
+  fresh: readonly KeyRule[],
+  client: MirrorClient,
+  trees: readonly NamedEntry[],
+): Promise<void> {
+  for (const keyRule of fresh) {
+    const top = trees.find(({ name }) => name === keyRule.rule.tree)?.entry;
+    if (top && (await matchesNothing(keyRule.rule, client, top)))
+      printStderr(
+        `note: ${ruleText(keyRule)} matches no file yet; check it with: smalti ls ${keyRule.rule.tree}`,
+      );
+  }
 }

@@ -67,7 +67,9 @@ import {
 export function keyCommands(program: Command): void {
   const key = program
     .command("key")
-    .description("manage threshold signing keys for apt, nix, ssh and minisign");
+    .description(
+      "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys)",
+    );
   withOutput(
     withTrust(
       key.command("ls").description("list the threshold keys and the files that they sign"),

@@ -20,7 +20,7 @@ import {
   sourceKinds,
   withoutLogin,
 } from "../../app/shared/import/index.ts";
-import { bytesText, limits, messageOf } from "../../core/base/index.ts";
+import { bytesText, CodedError, hasCode, limits, messageOf } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
@@ -202,8 +202,17 @@ async function importOnce(
         omissions,
         importer,
         ...(from === undefined ? {} : { source: from }),
-      }),
+      }).catch(inTermsOfImport),
   });
+}
+
+/** An import deletes unless it is told to keep. */
+function inTermsOfImport(error: unknown): never {
+  if (!hasCode(error, "KIND_CHANGED")) throw error;
+  throw new CodedError(
+    "KIND_CHANGED",
+    messageOf(error).replace(/publish with --delete$/, "omit --keep"),
+  );
 }
 
 /** Shows the progress of a fetch. With `url`, also prints how much it fetched. */

@@ -37,7 +37,7 @@ async function loadGivenGenesis(
   { identity }: Link,
   options: CommonOptions,
 ): Promise<LoadedNetwork | undefined> {
-  if ((options.genesis ?? process.env["SMALTI_GENESIS"]) === undefined) return undefined;
+  if (options.genesis === undefined && !process.env["SMALTI_GENESIS"]) return undefined;
   const file = genesisPath(options);
   const network = await loadGenesis(file);
   if (identity === undefined || identity === network.group) return network;

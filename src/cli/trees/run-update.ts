@@ -30,6 +30,9 @@ import { reportPendingReasons } from "./waiting-notes.ts";
 
 export interface UpdateFlags extends UpdateOptions, CommonOptions, SelectionFlags {
   readonly receipt?: string;
+  /** Whether to print no result. */
+  readonly isQuiet?: boolean;
+  readonly onPublished?: (height: number) => void;
   /** The mirror in the download link. Default: the writer that received the update. */
   readonly linkMirror?: string;
   /** How long to wait for the writers to check `source`, seconds. */
@@ -71,7 +74,8 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
   };
   const result = await updateTree(session, update).finally(() => sending?.stop());
   await saveReceipt(result, session, flags);
-  printResult(result, trust, sending, { ...flags, ...update.options });
+  if (result.kind === "published") flags.onPublished?.(result.published.verified.height);
+  if (flags.isQuiet !== true) printResult(result, trust, sending, { ...flags, ...update.options });
 }
 
 interface Sending {

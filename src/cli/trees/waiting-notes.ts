@@ -47,17 +47,18 @@ async function fetchReasons(
   { tree, publisher }: AwaitedUpdate,
 ): Promise<readonly string[]> {
   // Loaded late, because most updates never wait this long.
-  const { explainUpdate, fetchStableReports } = await import("../../app/client/health/index.ts");
+  const { explainUpdate, fetchStableReports, observeHosts } = await import(
+    "../../app/client/health/index.ts"
+  );
+  const { findings } = await observeHosts(trust, { mode: "probe" });
+  // An update that was never ordered is in no list of pending ones.
+  if (findings.some(({ code }) => code === "publishing-halted"))
+    return findings.map((one) => `${one.why}; ${one.next} [${one.code}]`);
   const waiting = await fetchStableReports(trust);
   if (!waiting.isSettled) return [];
   const own = waiting.updates.filter(
     (update) => releasedTreeName(update.tree) === tree && update.publisher === publisher,
   );
-  const unreachable = [...waiting.writers].flatMap(([name, report]) =>
-    report === undefined ? [name] : [],
-  );
-  if (waiting.writers.size - unreachable.length < waiting.needed)
-    return [`no response from ${unreachable.join(", ")}; ${waiting.needed} writers are needed`];
   return own.flatMap((update) =>
     explainUpdate(update, waiting).reasons.map(({ why, next }) =>
       next === undefined ? why : `${why}; ${next}`,

@@ -68,6 +68,9 @@ function addWitness(
   name: string,
   [keyText = "", url, ...rest]: readonly string[],
 ): string | undefined {
+  const type = fromBase64(keyText.split("+").slice(2).join("+"))?.[0] ?? 4;
+  if (type !== 1 && type !== 4)
+    return `the key has type ${type}${type === 6 ? " (ML-DSA-44)" : ""}, and only Ed25519 keys of type 1 or 4 are supported; remove this witness from the policy`;
   const key = parseKey(keyText);
   if (key === undefined || rest.length > 0)
     return "expected: witness NAME KEY [URL], with an Ed25519 key in hex or as NAME+ID+BASE64";
@@ -81,12 +84,12 @@ function addWitness(
   return undefined;
 }
 
-/** Reads hex, or a verifier key for cosignatures (C2SP signed-note, type 4). */
+/** Reads hex, or a verifier key (C2SP signed-note). */
 function parseKey(text: string): PublicKey | undefined {
   const [, name, id, encoded = ""] = /^([^+]+)\+([0-9a-f]{8})\+(.+)$/.exec(text) ?? [];
   const typed = fromBase64(encoded);
   const isVerifierKey =
-    typed?.[0] === 4 && toHex(sha256Bytes(utf8(`${name}\n`), typed)).slice(0, 8) === id;
+    typed !== undefined && toHex(sha256Bytes(utf8(`${name}\n`), typed)).slice(0, 8) === id;
   const key = isVerifierKey ? toHex(typed.subarray(1)) : text.toLowerCase();
   return isPublicKey(key) && isSoundKey(key) ? key : undefined;
 }

@@ -7,6 +7,7 @@ const ballastBytesMax = 16 * 1024 * 1024;
 /** The space on a file system. */
 export interface DiskSpace {
   readonly freeBytes: number;
+  readonly totalBytes: number;
   /** What content must leave free: an eighth of a small disk, otherwise 256 MiB. */
   readonly reserveBytes: number;
   /** The size of a ballast file: a quarter of the reserve, up to 16 MiB. */
@@ -19,7 +20,12 @@ export function diskSpace(directory: string): DiskSpace {
   const totalBytes = blocks === 0 ? Number.POSITIVE_INFINITY : blocks * bsize;
   const reserveBytes = Math.min(reserveBytesMax, Math.floor(totalBytes / 8));
   const ballastBytes = Math.min(ballastBytesMax, Math.floor(reserveBytes / 4));
-  return { freeBytes: blocks === 0 ? totalBytes : bavail * bsize, reserveBytes, ballastBytes };
+  return {
+    freeBytes: blocks === 0 ? totalBytes : bavail * bsize,
+    totalBytes,
+    reserveBytes,
+    ballastBytes,
+  };
 }
 
 /** Whether a system call failed because the disk is full, or a quota is exhausted. */

@@ -266,6 +266,8 @@ export interface BlobSpace {
   readonly availableBytes: number;
   /** Why this host cannot store what it needs; `undefined` if it can. */
   readonly problem: string | undefined;
+  /** The error code of a recent write that the file system failed. */
+  readonly writeError: string | undefined;
   /** Whether content was refused for lack of space within the last day. */
   readonly hasRefused: boolean;
   /** Rejects with {@link DiskFullError} if this much content cannot fit, even in place of the partial files. */

@@ -47,6 +47,7 @@ export class DiskBudget implements BlobSpace {
   readonly #reservations = new Set<Reservation>();
   readonly #prioritised = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   #shortage: { readonly message: string; readonly atMs: number } | undefined;
+  #failure = { code: "", atMs: Number.NEGATIVE_INFINITY };
   #refusedMs = Number.NEGATIVE_INFINITY;
 
   constructor(directory: string, disposables: Disposables, volumes?: BlobVolumes) {
@@ -67,6 +68,10 @@ export class DiskBudget implements BlobSpace {
     const smallest = limits.packedBlobBytesMax;
     const room = this.availableBytes;
     return room < smallest ? this.#error(smallest, room).message : undefined;
+  }
+
+  get writeError(): string | undefined {
+    return performance.now() < this.#failure.atMs + shortageMs ? this.#failure.code : undefined;
   }
 
   get hasRefused(): boolean {
@@ -102,6 +107,16 @@ export class DiskBudget implements BlobSpace {
     try {
       await this.#admit(reservation);
       return await write((content) => this.#meter(reservation, content));
+    } catch (error) {
+      // The content may come from a peer, which chooses the codes of its errors, but cannot name a system call.
+      const { code = "", syscall } = (error ?? {}) as NodeJS.ErrnoException;
+      if (
+        syscall &&
+        syscall !== "connect" &&
+        /^E(IO|ROFS|ACCES|PERM|DQUOT|FBIG|[MN]FILE|STALE|NOTDIR|XDEV)$/.test(code)
+      )
+        this.#failure = { code, atMs: performance.now() };
+      throw error;
     } finally {
       this.#reservations.delete(reservation);
     }

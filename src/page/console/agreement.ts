@@ -1,3 +1,5 @@
+import type { HealthFinding } from "../../app/shared/health/index.ts";
+import { findingLabel } from "../../app/shared/health/index.ts";
 import { el, find, setText, tile } from "./dom.ts";
 import { summarise } from "./summary.ts";
 import type { HostState, HostView, NetworkView, Proof } from "./view.ts";
@@ -6,6 +8,7 @@ import type { HostState, HostView, NetworkView, Proof } from "./view.ts";
 const compactFrom = 25;
 /** The number of reasons that are visible; the rest are collapsed. */
 const visibleReasonsMax = 8;
+const findingsMax = 32;
 
 /** Shows the hosts as tiles, with the summary above and the reasons below. */
 export function showAgreement(view: NetworkView): void {
@@ -23,8 +26,22 @@ export function showAgreement(view: NetworkView): void {
   hosts.classList.toggle("many", isCompact);
   hosts.replaceChildren(...groups.flatMap((group) => group ?? []));
   showReasons(view.hosts.filter(({ reason }) => reason !== ""));
+  find("#agree .findings").replaceChildren(
+    ...(view.findings ?? []).slice(0, findingsMax).map(renderFinding),
+  );
   document.title = `${summary.title} smalti`;
   showIcon(worstState(view.hosts));
+}
+
+function renderFinding(finding: HealthFinding): HTMLElement {
+  const { severity, why, next } = finding;
+  return el(
+    "li",
+    {},
+    el("b", {}, severity),
+    ` ${why}`,
+    el("div", { class: "small" }, `${next} [${findingLabel(finding)}]`),
+  );
 }
 
 function renderGroup({ hosts, trust }: NetworkView, isWriter: boolean): HTMLElement | undefined {

@@ -1,3 +1,4 @@
+import type { HostObservation } from "../../app/shared/health/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
 import type { Json } from "./request.ts";
 import type { Proof } from "./view.ts";
@@ -14,6 +15,7 @@ export interface HostProbe {
   name: string;
   /** Set once it has responded. */
   status?: Json;
+  observed?: HostObservation;
   head?: VerifiedHead;
   /** Why its newest state does not verify. */
   fault?: string;

@@ -1,3 +1,4 @@
+import { observation } from "../../app/shared/health/index.ts";
 import { judge } from "../../core/accountability/index.ts";
 import {
   type Digest,
@@ -9,6 +10,7 @@ import {
 import { sha256 } from "../../core/crypto/index.ts";
 import { checkPathProof, type Trust, verifyHead } from "../../core/proof/index.ts";
 import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./assess-host.ts";
+import { findingsOf } from "./findings.ts";
 import { areForked } from "./fork.ts";
 import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
 import { followEpochs } from "./network.ts";
@@ -59,10 +61,11 @@ export async function probeNetwork(
     await queryHost(host, trust, proofs).catch(() => undefined);
     onProgress(view(false));
   });
+  const findings = findingsOf(hosts, trust);
   await verifyAccusations(hosts, trust, proofs);
   await compareFiles(hosts, trust).catch(() => undefined);
   const isFork = await areForked(hosts, trust);
-  const result = view(true, isFork);
+  const result = { ...view(true, isFork), findings: await findings };
   if (result.hosts.every(({ state }) => state !== "silent")) return result;
   const [reasons, contacts] = await Promise.all([
     fetchReasons(hosts),
@@ -130,7 +133,8 @@ async function readersKnownTo(seed: string): Promise<readonly HostProbe[]> {
 type Accusations = Map<PublicKey, { readonly id: Digest; readonly from: HostProbe }[]>;
 
 async function queryHost(host: HostProbe, trust: Trust, proofs: Accusations): Promise<void> {
-  host.status = await askJson(`${host.url}/.smalti/status.json`);
+  host.status = await askJson(`${host.url}/.smalti/status.json?health=known`);
+  host.observed = observation(host.url, host.status, Date.now());
   if (!host.isWriter) {
     const claimedKey = textIn(host.status, "nodeKey");
     const isOfWriter = trust.network.writers.some(({ nodeKey }) => nodeKey === claimedKey);

@@ -1,3 +1,4 @@
+import { isSymptomCode, kindOfSymptom } from "../../app/shared/health/index.ts";
 import type { HostView, NetworkView } from "./view.ts";
 
 /** The console's summary of the network, and what to do next. */
@@ -85,7 +86,29 @@ export function summarise(view: NetworkView, nowMs: number): Summary {
       next: "To publish a directory:",
       command: "smalti publish DIR NAME",
     };
-  return { ...describeWriters(view, faultyHosts), ...describeConfirmation(view, nowMs) };
+  return {
+    ...describeWriters(view, faultyHosts),
+    ...describeConfirmation(view, nowMs),
+    ...describeHiddenFault(view),
+  };
+}
+
+/** A writer that serves the newest state may still be unable to order or store the next one. */
+function describeHiddenFault({ hosts, newest, findings = [] }: NetworkView): Partial<Summary> {
+  const looksWell = (name: string | undefined): boolean =>
+    hosts.some((host) => host.isWriter && host.name === name && host.state === "right");
+  const isHalted = findings.some(({ code }) => code === "publishing-halted");
+  const hidden = findings.find(
+    ({ code, severity, host }) =>
+      (severity === "problem" && !isHalted) ||
+      (isSymptomCode(code) && looksWell(host) && kindOfSymptom({ code, evidence: "" }).stopsVotes),
+  );
+  if (hidden === undefined) return {};
+  const text = `Height ${newest?.height} remains valid, and readers keep serving it. The findings below say what to do.`;
+  if (isHalted) return { title: "Yes, but no updates can be published.", text };
+  return hosts.every(({ state }) => state === "right")
+    ? { title: "Yes, but something needs attention.", text }
+    : { text };
 }
 
 /** Whether enough writers are working to accept updates, and what to do about the others. */

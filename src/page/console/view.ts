@@ -1,3 +1,4 @@
+import type { HealthFinding } from "../../app/shared/health/index.ts";
 import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
 
 /**
@@ -43,6 +44,8 @@ export interface NetworkView {
   readonly isEmpty: boolean;
   /** Whether all hosts were queried, and all evidence verified. */
   readonly isDone: boolean;
+  /** The worst first; absent until all hosts were queried. */
+  readonly findings?: readonly HealthFinding[];
   /** Whether two certified logs contradict each other. */
   readonly isFork: boolean;
 }

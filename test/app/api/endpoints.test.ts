@@ -17,6 +17,7 @@ const digest = "ab".repeat(32);
 
 /** A value for every parameter of every route. Free text has the characters that a URL must escape. */
 const params = {
+  mode: "probe",
   ...Object.fromEntries(
     ["digest", "changes", "group", "nonce", "sha256", "client", "writer"].map((name) => [
       name,

@@ -49,6 +49,23 @@ describe("settings in environment variables", () => {
       ["SMALTI_HTTP_LISTEN", "80", /http\.listen/],
       ["SMALTI_HTTP_PORT", "80", /http\.port/],
     ] as const)
-      assert.throws(() => parseConfig(file, "config.toml", { [name]: value }), said);
+      assert.throws(
+        () => parseConfig(file, "config.toml", { [name]: value }),
+        ({ message }) =>
+          said.test(message) && message.includes(name) && !message.includes("config.toml"),
+      );
+  });
+
+  test("may be lists with commas, or empty", () => {
+    const { sync, http, opinion, log_witnesses } = parseConfig(file, "config.toml", {
+      SMALTI_SYNC_FROM: "http://a.example, http://b.example",
+      SMALTI_HTTP_NAMES: "",
+      SMALTI_OPINION_PHI: "",
+      SMALTI_LOG_WITNESSES_MIN_INTERVAL_S: "3",
+    });
+    assert.deepEqual(
+      [sync.from, http.names, opinion, log_witnesses.min_interval_s],
+      [["http://a.example", "http://b.example"], [], parseConfig(file, "config.toml").opinion, 3],
+    );
   });
 });

@@ -19,6 +19,11 @@ test("a link survives any name, and states its mirror's prefix", () => {
   ]);
 });
 
+test("a link works after a mail program has encoded its fragment", () => {
+  const link = `http://mirror.example/t/#smalti=${identity}`;
+  assert.deepEqual(parseLink(link.replace("#", "%23")), parseLink(link));
+});
+
 test("the search for a prefix is bounded, and ends at a pinned height", () => {
   assert.equal(parseLink("http://mirror.example/pub/@7/t/a").mounts.length, 2);
   assert.equal(parseLink(`http://mirror.example${"/a".repeat(50)}`).mounts.length, 9);

@@ -24,13 +24,15 @@ test("a quorum reaches the height of the last witness that it needs", () => {
   }
 });
 
-test("a key may be a verifier key", () => {
-  const typed = Buffer.from(`04${keys[0]}`, "hex");
-  const id = createHash("sha256").update("w\n").update(typed).digest("hex").slice(0, 8);
-  const parse = (name: string) =>
-    parseLogWitnessPolicy(`witness a ${name}+${id}+${typed.toString("base64")}\nquorum a`);
-  assert.equal(parse("w").witnesses[0]?.key, keys[0]);
-  assert.throws(() => parse("other"), /line 1/);
+test("a key may be a verifier key for Ed25519", () => {
+  const parse = (name: string, type: string) => {
+    const typed = Buffer.from(`${type}${keys[0]}`, "hex");
+    const id = createHash("sha256").update("w\n").update(typed).digest("hex").slice(0, 8);
+    return parseLogWitnessPolicy(`witness a ${name}+${id}+${typed.toString("base64")}\nquorum a`);
+  };
+  for (const type of ["01", "04"]) assert.equal(parse("w", type).witnesses[0]?.key, keys[0]);
+  assert.throws(() => parse("other", "04"), /line 1/);
+  assert.throws(() => parse("w", "06"), /ML-DSA/);
 });
 
 test("a policy that is weaker than it looks is refused", () => {

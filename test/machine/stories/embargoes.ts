@@ -171,5 +171,5 @@ export async function withheldRelease(world: World): Promise<void> {
   for (const host of world.hosts) await host.kill();
   const list = ["embargo", "ls", "--genesis", world.net.genesisFile];
   const { stderr } = await world.ground.run(list, { home: join(world.directory, "nobody") });
-  assert.match(stderr, /too few servers responded/);
+  assert.match(stderr, /no server responded/);
 }

@@ -59,7 +59,7 @@ export function lyingHost(
     const neighbours = Array.from({ length: mirrors }, (_, i) => ({ url: `${url}/${i + 1}` }));
     const answers: Readonly<Record<string, () => object>> = {
       "/.smalti/head": () => change(json()),
-      "/.smalti/status.json": () => ({ ...json(), moniker: "<img src=x>" }),
+      "/.smalti/status.json?health=known": () => ({ ...json(), moniker: "<img src=x>" }),
       "/.smalti/neighbours.json": () => ({ url, neighbours }),
     };
     return answers[path]?.();

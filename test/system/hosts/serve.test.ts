@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import {
   appendFileSync,
+  closeSync,
   cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
+  openSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -116,6 +118,36 @@ describe("smalti serve", () => {
     assert.deepEqual([await served("a"), await served("key.json")], ["new", 404]);
     rmSync(local("key.json"));
     await untilServed("a", "newer");
+  });
+
+  test("--watch waits for a file that is open for writing, and leaves out temporary ones", async () => {
+    const upload = openSync(local("upload"), "w");
+    appendFileSync(upload, "half");
+    await put(local(".copy.Xy12Ab"), "");
+    await serving.printed(/"upload" is open for writing/);
+    assert.equal(await served("upload"), 404);
+    appendFileSync(upload, ", whole");
+    closeSync(upload);
+    await untilServed("upload", "half, whole");
+    assert.doesNotMatch(
+      serving.output.slice(serving.output.indexOf('"upload" is open')),
+      /1 changed|smalti: /s,
+      "only the whole file is sent",
+    );
+    assert.equal(await served(".copy.Xy12Ab"), 404);
+    rmSync(local(".copy.Xy12Ab"));
+  });
+
+  test("--watch pauses rather than undo another command's change, also after a restart", async () => {
+    assert.equal((await run("rm", "site/upload")).code, 0);
+    await put(local("later"), "later");
+    await serving.printed(/paused.*"upload"/);
+    await serving.stop();
+    await start("--watch");
+    await serving.printed(/paused/);
+    assert.deepEqual([await served("upload"), await served("later")], [404, 404]);
+    rmSync(local("upload"));
+    await untilServed("later", "later");
   });
 
   test("an empty mount point does not empty a small tree", async () => {

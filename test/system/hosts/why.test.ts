@@ -191,12 +191,16 @@ test("the relation of two racing updates is symmetric, and agrees with the commi
 test("the whole network is checked, and silent hosts are listed", async () => {
   const { height } = await publishThrough("w0", "checked");
   await net.agree(height);
-  const healthy = { ok: true, height, silent: [], problems: [], notes: [] };
+  const healthy = { ok: true, verdict: "healthy", height, silent: [], problems: [], notes: [] };
   assert.deepEqual(JSON.parse(await net.must("check", "-o", "json")), healthy);
   await net.host("w3").end("SIGKILL");
   try {
-    const expected = new RegExp(`^healthy: .* height ${height},.*\\nno response from w3:`);
+    const expected = new RegExp(
+      `^degraded: .* height ${height},.*warning: w3 does not respond`,
+      "s",
+    );
     assert.match(await net.must("check"), expected);
+    assert.equal((await net.run("check", "--strict")).code, 7);
   } finally {
     await net.host("w3").start();
   }

@@ -60,7 +60,8 @@ describe("the console accuses no honest host", () => {
   test("a reader that lies under the name of a writer", async () => {
     await net.agree(1);
     const url = await liar((path, right, own) => {
-      if (path === "/.smalti/status.json") return { ...json(right), moniker: "w1", nodeKey: "x" };
+      if (path === "/.smalti/status.json?health=known")
+        return { ...json(right), moniker: "w1", nodeKey: "x" };
       if (path === "/.smalti/neighbours.json") return { url: own };
       return path.startsWith("/@") ? Buffer.from("something else") : undefined;
     });

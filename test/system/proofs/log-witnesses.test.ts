@@ -92,6 +92,17 @@ describe("outside witnesses cosign the log of a sole writer", () => {
     page.assertDone();
   });
 
+  test("a witness gets no two submissions within min_interval_s", async () => {
+    await writer.end();
+    await writer.start(["env", "SMALTI_LOG_WITNESSES_MIN_INTERVAL_S=5"]);
+    const startMs = performance.now();
+    for (const text of ["other", "first"]) {
+      await publish(text);
+      await cosignedBy(a, b);
+    }
+    assert.ok(performance.now() - startMs >= 5000);
+  });
+
   test("cosignatures outlast a restart, and a forged one is not served", async () => {
     beforeBackup = await rows();
     await writer.end();
@@ -125,6 +136,11 @@ describe("outside witnesses cosign the log of a sole writer", () => {
     b.behindS = 1800;
     const second = await publish("second");
     await cosignedBy(a, b);
+    await until(
+      async () => /dated 1\d{3} s ago/.test((await rows())[1]?.problem ?? ""),
+      30_000,
+      "its clock is reported",
+    );
     b.behaviour = "fails";
     const third = await publish("third");
     await cosignedBy(a);

@@ -105,7 +105,7 @@ describe("a full disk", () => {
     const isFull = async (): Promise<boolean> => (await host.status()).isDiskFull === true;
     await until(isFull, 15_000, "the writer reports its full disk");
     assert.match((await host.status()).note ?? "", /needs 7\.6 MiB/);
-    assert.match(await net.must("check"), /note: the disk of w3 is full/);
+    assert.match(await net.must("check"), /warning: w3: the disk is full/);
     remount("64m");
     const isServed = async (): Promise<boolean> =>
       (await fetch(`${host.http}/t/big`, { method: "HEAD" })).ok;

@@ -160,7 +160,7 @@ describe("past states and mirrors of an archive", () => {
   test("the status page and the trace file show a mirror's height", async () => {
     const base = net.host("r0").http;
     const page = await (await fetch(`${base}/.smalti/status.html`)).text();
-    assert.match(page, /<th>height<\/th><td>4<\/td>/);
+    assert.match(page, /<dt>height<\/dt><dd>4<\/dd>/);
     assert.ok(page.includes(net.host("w1").http));
     const trace = await (await fetch(`${base}/.smalti/trace/r0`)).text();
     assert.match(trace, /^\w{3}, .* GMT\nArchive serial: 4\n/);
@@ -222,7 +222,7 @@ describe("past states and mirrors of an archive", () => {
       "the archive is served",
     );
     const there = await fetch(`${base}/debian/project/trace/r0`);
-    assert.match(await there.text(), /^\w{3}, .* GMT\nArchive serial: \d+\n/);
+    assert.match(await there.text(), /^\w{3} \w{3} [ \d]\d [\d:]{8} UTC \d{4}\nDate: /);
     for (const path of [
       "/debian/project/trace/r1",
       "/demo/project/trace/r0",

@@ -19,6 +19,8 @@ export interface FileAvailability {
 const sampleWidth = 256;
 /** Timeout for fetching one byte, milliseconds. */
 const timeoutMs = 5000;
+/** A server gets no more requests after so many have failed. */
+const failuresMax = 2;
 /** Error codes that mean that the content is not on the server's disk. Bound: a constant. */
 const lossCodes: ReadonlySet<string> = new Set(["BLOB_MISSING", "BLOB_CORRUPT"]);
 
@@ -40,9 +42,11 @@ export async function sampleAvailability(
   const results = await Promise.all(
     servers.map(async (server) => {
       const hasFile = new Map<string, boolean | undefined>();
+      let failures = 0;
       for (const [path, size] of files) {
         const name = encodePath(path);
         hasFile.set(path, await hasByte(`${server}/@${head.height}/${name}`, size));
+        if (hasFile.get(path) === undefined && ++failures === failuresMax) break;
       }
       return [server, hasFile] as const;
     }),

@@ -36,6 +36,7 @@ export async function compareDirectory(
   const selection = new Selection(root, {
     name,
     counterpart: options.sourcePath,
+    defers: options.importer?.defers,
     rules: options.filter,
     onWarning: remote.onSlip,
     usesIgnores: options.isThirdParty !== true,
@@ -93,6 +94,10 @@ class Placement implements Sink {
   }
 
   push(difference: OrderedDifference): void {
+    if (this.#options.importer?.defers?.(difference.path) !== true) this.#place(difference);
+  }
+
+  #place(difference: OrderedDifference): void {
     const { into, deleteExcluded, omissions } = this.#options;
     const { path, after, isReplaced } = difference;
     const isSelected =

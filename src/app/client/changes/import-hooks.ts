@@ -22,6 +22,8 @@ export interface ImportHooks {
   readonly onLeaf?: (path: string, leaf: Leaf) => void;
   /** Returns the only paths at which the directory can differ from this tree, or `undefined` if a walk is needed. */
   readonly changedPaths?: (client: MirrorClient, treeRoot: Digest) => Promise<PathSet | undefined>;
+  /** Local files that are neither read nor published. What the tree has at their paths stays. */
+  readonly defers?: (path: string) => boolean;
   /** A rejection stops the publication. */
   readonly onCompared: (comparison: Comparison) => Promise<void>;
 }

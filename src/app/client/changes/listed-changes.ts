@@ -4,7 +4,6 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import type { Entry } from "../../../core/mirror/index.ts";
-import { call, statusEndpoint } from "../../shared/api/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import { LocalTreeError, Spool } from "../local/index.ts";
 import {
@@ -16,7 +15,7 @@ import {
   type PathSet,
   scanListed,
 } from "../publish/index.ts";
-import { fetchDescents, NoHonestServerError, quorumOf, requestQuorum } from "../verify/index.ts";
+import { fetchDescents, isNewNetwork, NoHonestServerError } from "../verify/index.ts";
 import {
   type Compared,
   type CompareOptions,
@@ -143,18 +142,6 @@ function hasMissing(listed: Iterable<ListedPath>): boolean {
 export async function requireState({ client, head }: Remote): Promise<void> {
   if ((await head) === undefined && !(await isNewNetwork(client.servers)))
     throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
-}
-
-/** Whether more servers than can be faulty report that nothing is published yet, and none reports otherwise. */
-export async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
-  const statuses = await requestQuorum(servers, (server, signal) =>
-    call(server, statusEndpoint, {}, { signal }),
-  );
-  const faultyMax = servers.length - quorumOf(servers.length);
-  return (
-    statuses.length > faultyMax &&
-    statuses.every(({ height, isBehind }) => height === 0 && !isBehind)
-  );
 }
 
 /** Refuses a path that is absolute or begins with the directory, as `find DIR` prints it. */

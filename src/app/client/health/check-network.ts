@@ -1,157 +1,104 @@
-import { setTimeout as sleep } from "node:timers/promises";
-import { call, statusEndpoint } from "../../shared/api/index.ts";
+import type { HealthFinding } from "../../shared/health/index.ts";
+import { bySeverity, conclusion, symptomFinding } from "../../shared/health/index.ts";
 import type { FileAvailability } from "../audit/index.ts";
 import { sampleAvailability } from "../audit/index.ts";
-import type { EpochTrust, MirrorClient } from "../verify/index.ts";
-import { isDone } from "./causality.ts";
+import { type EpochTrust, type MirrorClient, NoHonestServerError } from "../verify/index.ts";
 import { checkpointFindings } from "./checkpoint-findings.ts";
-import { offenceFindings } from "./offence-findings.ts";
-import type { SecretFinding } from "./secret-findings.ts";
-import { clashingKeys, embargoText, isNote, secretFindings } from "./secret-findings.ts";
-import type { ReportSources } from "./secret-reports.ts";
-import { skipFindings } from "./skip-findings.ts";
-import { unsignedFiles } from "./unsigned-files.ts";
-import type { PendingReports, Reason } from "./waiting.ts";
-import { fetchStableReports, findObstacles, findWaitResolver, isStuck } from "./waiting.ts";
+import { fetchListedMirrors } from "./listed-mirrors.ts";
+import { lostHeights } from "./lost-heights.ts";
+import { observeHosts } from "./observe-hosts.ts";
+import { coded, probed, stateFindings, unreported } from "./state-findings.ts";
+import type { Reason } from "./waiting.ts";
+
+/** A view change may take this long, milliseconds. */
+const settleMs = 12_000;
 
 interface CheckOptions {
   readonly trust: EpochTrust;
   readonly client: MirrorClient;
+  /** Hosts to check besides the writers and the mirrors that they list. */
+  readonly others: readonly string[];
   /** The number of random files to look for on each writer. */
   readonly sample: number;
 }
 
 /** The health of a network. */
-export interface NetworkReport {
+interface NetworkReport {
   readonly height: number;
   /** The writers that did not respond. */
   readonly silent: readonly string[];
-  readonly problems: readonly Reason[];
-  readonly notes: readonly Reason[];
+  readonly findings: readonly HealthFinding[];
 }
 
-/** Checks that a quorum serves the newest height, and that no update is stuck. */
+/** Probes the hosts, and then the state that they replicate. Throws for a fork or a rollback. */
 export async function checkNetwork({
   trust,
   client,
+  others,
   sample,
 }: CheckOptions): Promise<NetworkReport> {
-  const head = await client.newestHead();
-  const { height } = head;
-  const { writers, quorum, faults } = trust.network;
-  const pendingReports = fetchStableReports(trust);
-  // Avoids an unhandled rejection until the promise is awaited below.
-  pendingReports.catch(() => undefined);
-  const heights = await fetchServedHeights(trust);
-  const unreachable = heights.flatMap((writer) =>
-    writer.height === undefined ? [writer.name] : [],
-  );
-  const lagging = heights.flatMap((writer) =>
-    Number(writer.height) < height ? [writer.name] : [],
-  );
-  const problems: Reason[] = [];
-  const upToDate = writers.length - unreachable.length - lagging.length;
-  if (upToDate < quorum)
-    problems.push({
-      why: `height ${height} is served by only ${upToDate} of ${writers.length} writers; ${quorum} are needed`,
-      ...(lagging.length === 0
-        ? {}
-        : { next: `${lagging.join(", ")}: still catching up; see: smalti status` }),
-    });
-  if (unreachable.length > faults.f + faults.c)
-    problems.push({ why: "nothing new can be published until more writers respond" });
-  const waiting = await pendingReports;
-  const servers = writers.flatMap(({ name, http }) => (unreachable.includes(name) ? [] : [http]));
-  const files = await sampleAvailability(client, head, { servers, sample });
-  const findings = await persistentFindings({
-    network: trust.network,
-    servers,
-    enough: faults.f + 1,
+  const head = await client.newestHead().catch((error: unknown) => {
+    if (!(error instanceof NoHonestServerError)) throw error;
+    return undefined;
   });
-  const notes: Reason[] = findings.filter(isNote).map(toReason);
-  // Each writer vouches only for its own disk, so one alone is no reason to fail.
-  const blocked = heights.flatMap(({ blockedBy }) => blockedBy ?? []);
-  const canPublish = writers.length - unreachable.length - blocked.length >= quorum;
-  (canPublish ? notes : problems).push(...blocked);
-  problems.push(...missingRegisters(heights, quorum));
-  problems.push(...findings.filter((finding) => !isNote(finding)).map(toReason));
-  if (unreachable.length <= faults.f + faults.c)
-    problems.push(...(await checkpointFindings(trust.network)));
-  problems.push(...(await offenceFindings(trust, servers)));
-  problems.push(...(await clashingKeys(trust, servers)));
-  const skipped = await skipFindings(trust, servers);
-  problems.push(...skipped.problems);
-  notes.push(...skipped.notes);
-  problems.push(...files.flatMap((file) => missingCopies(file, quorum)));
-  if (unreachable.length <= faults.f + faults.c)
-    problems.push(...(await deadlockedUpdates(waiting, trust)));
-  problems.push(...(await blockedUpdates(waiting, trust, findings)));
-  problems.push(...unsignedFiles(waiting, faults.f + 1));
-  return { height, silent: unreachable, problems, notes };
-}
-
-const fullDisk = (name: string): Reason => ({
-  why: `the disk of ${name} is full or unmounted, so it cannot store new content`,
-  next: "on that host, add space, or free some: smalti gc; it then continues by itself",
-});
-
-const missingList = (name: string): Reason => ({
-  why: `${name} waits for a change list, and executes nothing until it has it`,
-  next: "if no other host has it, restore data/blobs/packs on that host; see: smalti status",
-});
-
-function missingRegisters(writers: readonly WriterStatus[], quorum: number): readonly Reason[] {
-  const serving = writers.filter((one) => one.height !== undefined && !one.lacksRegisters);
-  if (serving.length >= quorum) return [];
-  return writers
-    .filter((one) => one.lacksRegisters)
-    .map(({ name }) => ({
-      why: `${name} serves no registers, and too few other writers do`,
-      next: "mount or restore data and data/registers on that host; if the committee has just changed, start the removed writers",
-    }));
-}
-
-interface WriterStatus {
-  readonly name: string;
-  /** The height that it serves; `undefined` if it does not respond. */
-  readonly height: number | undefined;
-  /** Why it cannot follow. */
-  readonly blockedBy: Reason | undefined;
-  readonly lacksRegisters: boolean;
-}
-
-function fetchServedHeights({ network }: EpochTrust): Promise<readonly WriterStatus[]> {
-  return Promise.all(
-    network.writers.map(async ({ name, http }) => {
-      const status = await call(http, statusEndpoint, {}, { timeoutMs: 1500 }).catch(
-        () => undefined,
+  const listed = await fetchListedMirrors(trust);
+  const hosts = await observeHosts(trust, {
+    others: [...others, ...listed.urls],
+    mode: "probe",
+    settleMs,
+    height: head?.height,
+  });
+  const { network } = trust;
+  const { servers, height } = hosts;
+  const sampleCopies = async (): Promise<readonly HealthFinding[]> => {
+    const files = head ? await sampleAvailability(client, head, { servers, sample }) : [];
+    const ofWriters = network.writers.flatMap(({ name, http }) => {
+      const url = http.replace(/\/+$/, "");
+      const isExplained = hosts.findings.some(
+        ({ host, code }) => host === name && (code === "content-damaged" || code === "host-behind"),
       );
-      const stalled = status?.lacksChangeList === true ? missingList(name) : undefined;
-      const blockedBy = status?.isDiskFull === true ? fullDisk(name) : stalled;
-      return {
-        name,
-        height: status?.height,
-        blockedBy,
-        lacksRegisters: status?.lacksRegisters === true,
-      };
-    }),
+      return servers.includes(url) && !isExplained ? sampleFindings(name, url, files) : [];
+    });
+    return [
+      ...coded(
+        "content-at-risk",
+        files.flatMap((file) => missingCopies(file, network.quorum)),
+      ),
+      ...ofWriters,
+    ];
+  };
+  const deeper = await Promise.all([
+    stateFindings(trust, servers, { isPatient: true }),
+    servers.length < network.quorum
+      ? []
+      : probed(
+          "checkpoints",
+          checkpointFindings(network).then((found) => coded("checkpoint-uncertified", found)),
+        ),
+    probed("the heights of readers", lostHeights(trust, hosts)),
+    probed("content", sampleCopies()),
+  ]);
+  const unproven = conclusion(
+    "state-unproven",
+    `no server proves height ${height}`,
+    "compare your genesis with that of the writers, or omit --from",
   );
-}
-
-const toReason = ({ why, next }: SecretFinding): Reason => ({ why, next });
-
-/** How long key generation and resharing may take to finish, and the poll interval, milliseconds. */
-const settleMs = { longest: 10_000, pause: 500 };
-
-/** Finds problems with threshold keys and embargoes. Waits briefly if a new key or a new epoch could explain them. */
-async function persistentFindings(sources: ReportSources): Promise<readonly SecretFinding[]> {
-  for (const endMs = performance.now() + settleMs.longest; ; await sleep(settleMs.pause)) {
-    const findings = await secretFindings(sources);
-    const mayBeTransient = findings.some(
-      ({ kind }) => kind === "not-received" || kind === "unfinished",
-    );
-    if (!mayBeTransient || performance.now() > endMs) return findings;
-  }
+  const silent = network.writers
+    .filter((_, i) => hosts.writers[i]?.report === undefined)
+    .map(({ name }) => name);
+  return {
+    height,
+    silent,
+    findings: bySeverity([
+      ...(head === undefined && height > 0 ? [unproven] : []),
+      ...hosts.findings,
+      ...lieFindings(client),
+      ...listed.silent
+        .filter((name) => !silent.includes(name))
+        .map((name) => unreported(name, "its mirrors")),
+      ...deeper.flat(),
+    ]),
+  };
 }
 
 /** Reports a file that too few writers store. Writers that did not respond may still have it. */
@@ -165,46 +112,34 @@ function missingCopies({ path, has, lacks }: FileAvailability, quorum: number): 
   return [{ why, next }];
 }
 
-/** Finds the pending updates that cannot complete, according to the writers' reports. */
-async function deadlockedUpdates(
-  waiting: PendingReports,
-  { network }: EpochTrust,
-): Promise<readonly Reason[]> {
-  const reportCount = [...waiting.writers.values()].filter((report) => report !== undefined).length;
-  const problems: Reason[] =
-    reportCount < network.quorum
-      ? [{ why: "too few writers reported their pending updates", next: "smalti status" }]
-      : [];
-  for (const update of waiting.updates)
-    if (findWaitResolver(update, waiting) !== "some" && !(await isDone(update.id, network)))
-      problems.push({
-        why: `an update of ${update.tree} needs content that no reachable writer has`,
-        next: `smalti why ${update.id.slice(0, 16)}`,
-      });
-  return problems;
+/** A writer passes only by serving every sampled file. */
+function sampleFindings(
+  name: string,
+  url: string,
+  files: readonly FileAvailability[],
+): readonly HealthFinding[] {
+  const lost = files.find(({ lacks }) => lacks.includes(url));
+  if (lost)
+    return [symptomFinding(name, { code: "content-damaged", evidence: `lacks ${lost.path}` })];
+  const failed = files.find(({ has }) => !has.includes(url));
+  if (failed === undefined) return [];
+  return [
+    conclusion(
+      "not-probed",
+      `${name} did not serve ${failed.path}, so its content was not checked`,
+      "see the log of that host, and of a proxy in front of it",
+      name,
+    ),
+  ];
 }
 
-/** Finds the updates that a quorum stores, but that cannot be published. */
-async function blockedUpdates(
-  reported: PendingReports,
-  { network }: EpochTrust,
-  findings: readonly SecretFinding[],
-): Promise<readonly Reason[]> {
-  // Resharing may have ended since the writers reported.
-  const unusableKeys = (reported.unusableKeys ?? []).filter((key) =>
-    findings.some(({ subject, kind }) => subject === key.subject && kind === key.kind),
+function lieFindings(client: MirrorClient): readonly HealthFinding[] {
+  return [...new Set(client.lies.map(({ server }) => server))].map((server) =>
+    conclusion(
+      "response-invalid",
+      `${server} is convicted, or sent a response that does not verify`,
+      "on that host, run: smalti fsck; or stop using it",
+      server,
+    ),
   );
-  const waiting = { ...reported, unusableKeys };
-  const problems: Reason[] = [];
-  for (const update of waiting.updates) {
-    if (!isStuck(update, waiting) || (await isDone(update.id, network))) continue;
-    const { id, tree, embargo } = update;
-    const subjectText =
-      embargo === undefined
-        ? `update ${id.slice(0, 16)} of ${tree}`
-        : `the release of ${embargoText({ id: embargo, tree })}`;
-    for (const reason of findObstacles(update, waiting))
-      problems.push({ ...reason, why: `${subjectText} is stuck: ${reason.why}` });
-  }
-  return problems;
 }

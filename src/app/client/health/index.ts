@@ -4,11 +4,13 @@
  */
 
 export { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causality.ts";
-export type { NetworkReport } from "./check-network.ts";
 export { checkNetwork } from "./check-network.ts";
+export { fetchListedMirrors } from "./listed-mirrors.ts";
 export { describeRefusedRelease } from "./lost-releases.ts";
+export type { ObservedHosts } from "./observe-hosts.ts";
+export { observeHosts } from "./observe-hosts.ts";
 export { overrides, ruleFault } from "./rule-faults.ts";
-export { findObstacle } from "./rule-survey.ts";
+export { findObstacle, matchesNothing } from "./rule-survey.ts";
 export type { SecretFinding } from "./secret-findings.ts";
 export {
   embargoFindings,
@@ -21,6 +23,7 @@ export {
 } from "./secret-findings.ts";
 export type { ReportSources } from "./secret-reports.ts";
 export { confirmedRow, fetchEmbargoReports, fetchKeyReports } from "./secret-reports.ts";
+export { stateFindings } from "./state-findings.ts";
 export { embargoProblems } from "./stuck-releases.ts";
 export { certifiedRules, unusableKeys } from "./unusable-keys.ts";
 export type { Explanation, Reason } from "./waiting.ts";

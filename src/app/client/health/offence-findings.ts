@@ -32,6 +32,8 @@ async function fetchReports(
     server,
     ...(await call(server, convictionsEndpoint, {}, { signal, timeoutMs })),
   }));
+  if (responses.length < Math.min(network.quorum, servers.length))
+    throw new CodedError("NO_QUORUM", "too few writers reported their convictions");
   const reports = new Map<string, Report>();
   for (const { server, convicted, keyOffenders = [] } of responses) {
     const convictions = convicted.filter(({ kind, pardon }) => pardon === "" && mayFrame(kind));

@@ -92,3 +92,26 @@ function leafObstacle(
     return `${path} has ${entry.size} bytes, and ${form} signs at most ${limits.signedBytesMax}; use --as minisign`;
   return undefined;
 }
+
+/** Whether a rule certainly names no file. It gives up, with false, in a large tree. */
+export async function matchesNothing(
+  rule: SigningRule,
+  client: MirrorClient,
+  top: Entry,
+): Promise<boolean> {
+  const queue: Found[] = [{ path: "", entry: top }];
+  let listed = 0;
+  for (const { path, entry } of queue) {
+    if (entry.kind !== "directory") continue;
+    const names = rule.path.slice(0, path === "" ? 1 : path.split("/").length + 1);
+    if (++listed > 8 * directoriesMax || entry.count > entriesMax) return false;
+    queue.push(
+      ...(await children(
+        client,
+        { path, ...entry },
+        names.includes("**") ? "*" : (names.at(-1) ?? ""),
+      )),
+    );
+  }
+  return !queue.some(({ path, entry }) => entry.kind !== "directory" && isCovered(rule, path));
+}

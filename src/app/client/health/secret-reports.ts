@@ -1,3 +1,4 @@
+import { CodedError } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import {
   call,
@@ -40,13 +41,20 @@ export interface ReportSources {
   readonly servers: readonly string[];
   /** How many of them must report a fact. Default: `f + 1`, or all servers if there are fewer. */
   readonly enough?: number;
+  /** With fewer responses, it throws NO_QUORUM. Default: none are needed. */
+  readonly responsesMin?: number;
 }
 
 /** Time in which a server must respond, milliseconds. */
 const timeoutMs = 3000;
 
 async function fetchReports<Row>(
-  { network, servers, enough = Math.min(network.faults.f + 1, servers.length) }: ReportSources,
+  {
+    network,
+    servers,
+    responsesMin = 0,
+    enough = Math.min(network.faults.f + 1, servers.length),
+  }: ReportSources,
   list: {
     readonly endpoint: Endpoint<NoParams, readonly Row[]>;
     readonly idOf: (row: Row) => string;
@@ -55,6 +63,8 @@ async function fetchReports<Row>(
   const responses = await requestQuorum(servers, (server, signal) =>
     call(server, list.endpoint, {}, { signal, timeoutMs }),
   );
+  if (responses.length < responsesMin)
+    throw new CodedError("NO_QUORUM", "too few writers reported on keys and embargoes");
   const byId = new Map<string, [Row, ...Row[]]>();
   // A server counts once, however often it repeats a row.
   for (const rows of responses)

@@ -1,3 +1,4 @@
+import { CodedError } from "../../../core/base/index.ts";
 import { messageKinds } from "../../../core/mirror/index.ts";
 import type { ProvenSkip } from "../../../core/proof/index.ts";
 import { type EpochTrust, fetchSkips } from "../verify/index.ts";
@@ -20,7 +21,9 @@ export async function skipFindings(
   const onPage = (page: readonly ProvenSkip[]): void => {
     for (const proven of page) byLeaf.set(proven.leafIndex, proven);
   };
-  await fetchSkips(servers, { trust, from: 0, onPage });
+  const responses = await fetchSkips(servers, { trust, from: 0, onPage });
+  if (byLeaf.size === 0 && responses <= trust.network.faults.f)
+    throw new CodedError("NO_QUORUM", "too few writers reported on execution");
   const all = [...byLeaf.values()].sort((a, b) => b.leafIndex - a.leafIndex);
   const listed = all.slice(0, listedMax);
   const isRecent = ({ skip }: ProvenSkip): boolean => skip.tsMs > Date.now() - recentMs;

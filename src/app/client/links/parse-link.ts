@@ -38,7 +38,13 @@ const invalid = (reason: string): ConfigError =>
 export function parseLink(text: string): Link {
   if (!/^\s*https?:\/\//i.test(text) || !URL.canParse(text))
     throw invalid("the link is not an HTTP or HTTPS URL");
-  const url = new URL(text);
+  // Mail programs encode the fragment.
+  const url = new URL(
+    text.replace(
+      /%23smalti(?:=|%3D)([0-9a-f]{64})(?=$|[&%#])([^#]*)$/i,
+      (_, id: string, rest: string) => `#smalti=${id}${rest.replace(/^%26base(=|%3D)/i, "&base=")}`,
+    ),
+  );
   if (url.search !== "") throw invalid("the link has a query (write a ? in a name as %3F)");
   const { identity, base } = parseFragment(url.hash);
   extractCredentials(new URL("/", url).href);

@@ -1,7 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
-import { isNewNetwork, type LocalFlags } from "../changes/index.ts";
-import { type MirrorClient, NoHonestServerError, sortByResponsiveness } from "../verify/index.ts";
+import type { LocalFlags } from "../changes/index.ts";
+import {
+  isNewNetwork,
+  type MirrorClient,
+  NoHonestServerError,
+  sortByResponsiveness,
+} from "../verify/index.ts";
 
 /** Delays between requests for the first state of servers that are about to serve one, milliseconds. */
 const headRetriesMs = [0, 250, 1000];

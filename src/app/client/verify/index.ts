@@ -21,6 +21,7 @@ export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { FetchedNodes } from "./read/fetched-nodes.ts";
 export { isLocalIoError, withPath } from "./read/local-io.ts";
 export { AbsentError, internalsOf, MirrorClient } from "./read/mirror-client.ts";
+export { isNewNetwork } from "./read/new-network.ts";
 export { PathOrder } from "./read/path-order.ts";
 export {
   invalidResponse,
@@ -61,6 +62,7 @@ export {
   type MarkStore,
   StaleError,
 } from "./trust/high-water.ts";
+export { LocalHostFiles } from "./trust/local-host.ts";
 export { advanceByAll, fetchNewestBase, type ProvenBase, proveBase } from "./trust/newest-base.ts";
 export { fetchSkips } from "./trust/skips.ts";
 export { subtreeRoot, type Tile, tileWidth } from "./trust/tiles.ts";

@@ -1,7 +1,15 @@
 import type { Entry } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
-import { AbsentError, internalsOf, type MirrorClient, NoticeBoard } from "../verify/index.ts";
+import {
+  AbsentError,
+  internalsOf,
+  isNewNetwork,
+  type MirrorClient,
+  NoHonestServerError,
+  NoticeBoard,
+  NotKeptError,
+} from "../verify/index.ts";
 import { delayedHead } from "../waiting-period/index.ts";
 import { parseDelayedTarget, splitTarget } from "./parse-target.ts";
 
@@ -126,9 +134,22 @@ export async function selectState(
   }: { readonly height?: number | undefined; readonly periodMs?: number | undefined },
 ): Promise<SelectedState> {
   if (height !== undefined) return { head: await client.head(height) };
-  const newest = await client.newestHead(
-    periodMs === undefined && target !== "" ? { prefetch: target } : {},
-  );
+  const newest = await client
+    .newestHead(periodMs === undefined && target !== "" ? { prefetch: target } : {})
+    .catch(async (error: unknown) => {
+      // No signature proves this, so it keeps the code of a failure.
+      const isEmpty =
+        error instanceof NotKeptError &&
+        error.lies.length === 0 &&
+        (await isNewNetwork(client.servers));
+      throw isEmpty
+        ? new NoHonestServerError(
+            "a state: they report that nothing is published yet",
+            [],
+            ["to begin: smalti publish DIR TREE"],
+          )
+        : error;
+    });
   if (periodMs === undefined) return { head: newest, newest };
   return {
     head: await delayedHead(client, splitTarget(target).tree, { newest, periodMs }),

@@ -3,4 +3,8 @@
  */
 
 export { DirectoryWatcher } from "./directory-watcher.ts";
-export { publishOnChange } from "./watch-loop.ts";
+export type { Publication } from "./guarded-publisher.ts";
+export { publishFinished } from "./guarded-publisher.ts";
+export { TreeGuard } from "./tree-guard.ts";
+export { UnfinishedFiles } from "./unfinished-files.ts";
+export { busyDeadlineMs, publishOnChange, untilQuiet } from "./watch-loop.ts";

@@ -2,6 +2,7 @@
 
 import { lutimesSync, readFileSync, writeFileSync } from "node:fs";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
+import { debianTrace } from "../../shared/static-layout/index.ts";
 import { directoriesAbove } from "../local/index.ts";
 import type { StagingArea } from "./staging-area.ts";
 import { type ExportedTree, saveRecord } from "./stored-files.ts";
@@ -43,7 +44,11 @@ export function writeTraces(
   };
   const changedS = Math.floor(ledger.state.changedMs / 1000);
   if (directory.stat("dists")?.isDirectory())
-    write(debianPath(tracer.host), changedS, debianTrace(tree, tracer));
+    write(
+      debianPath(tracer.host),
+      changedS,
+      debianTrace(ledger.state.changedMs, readText(tree, debianPath("master")), tracer),
+    );
   else {
     write("lastupdate", changedS);
     write("lastsync", Math.max(changedS, head.leaseS));
@@ -55,20 +60,4 @@ function readText({ directory }: ExportedTree, path: string): string {
   return stat?.isFile() && stat.size <= traceBytesMax
     ? readFileSync(directory.pathOf(path), "utf8")
     : "";
-}
-
-/** The first line has the format of `date -u`, and `Date` that of `date -uR`. */
-function debianTrace(tree: ExportedTree, { host, creator }: Tracer): string {
-  const { changedMs } = tree.ledger.state;
-  const date = new Date(changedMs).toUTCString();
-  const [weekday, day = "", month, year, time] = date.split(/,? /);
-  const serial = /^Archive serial: \d+$/m.exec(readText(tree, debianPath("master")));
-  return [
-    `${weekday} ${month} ${day.replace(/^0/, " ")} ${time} UTC ${year}`,
-    `Date: ${date.replace("GMT", "+0000")}`,
-    ...(serial ?? []),
-    `Creator: ${creator}`,
-    `Running on host: ${host}`,
-    "",
-  ].join("\n");
 }

@@ -156,7 +156,11 @@ export const schema = v.strictObject({
   ),
   /** Outside witnesses of the transparency log. `policy` is a file, relative to the home; if empty, there are none. */
   log_witnesses: v.optional(
-    v.strictObject({ policy: v.optional(v.string("expected a file name"), "") }),
+    v.strictObject({
+      policy: v.optional(v.string("expected a file name"), ""),
+      /** Least seconds between two submissions to one witness. */
+      min_interval_s: v.optional(v.pipe(v.number(), v.minValue(0), v.maxValue(86_400)), 0),
+    }),
     {},
   ),
   takedowns: v.optional(
@@ -385,7 +389,7 @@ export function parseConfig(
   if (role === "writer" && mirror.trees.length > 0)
     throw new ConfigError(
       "CONFIG_MALFORMED",
-      `${source}: a writer must store all trees; remove [mirror] trees, or make this host a reader`,
+      `${environment["SMALTI_MIRROR_TREES"] ? "the environment variable SMALTI_MIRROR_TREES" : source}: a writer must store all trees; remove [mirror] trees, or make this host a reader`,
     );
   return parsed.output;
 }

@@ -1,22 +1,36 @@
 import { parse } from "smol-toml";
 import * as v from "valibot";
-import { ConfigError } from "../../shared/genesis/index.ts";
+import { ConfigError, issueText } from "../../shared/genesis/index.ts";
 
 /** Maps each table of the config to the schemas of its settings. */
 export type ConfigTables = ReadonlyMap<string, Readonly<Record<string, v.GenericSchema>>>;
 
 /**
- * Parses a value as TOML. Falls back to the plain text if it is not TOML, or if the setting accepts only the text: a
- * directory may be named 2026.
+ * Returns the first reading of a variable that its setting accepts: TOML, the plain text (a directory may be named 2026),
+ * or a list with commas. An empty one that the setting cannot take counts as unset.
  */
-function parseSetting(text: string, setting: v.GenericSchema | undefined): unknown {
-  let value: unknown;
+function parseSetting(name: string, text: string, setting: v.GenericSchema): readonly unknown[] {
+  const toml = parseToml(text);
+  const list = /^\s*\[.*"/.test(text) ? [] : [text.split(/[,\s]+/).filter(Boolean)];
+  const value = [...toml, text, ...list].find((reading) => v.is(setting, reading));
+  if (value !== undefined) return [value];
+  if (text.trim() === "") return [];
+  const { issues = [] } = v.safeParse(
+    setting,
+    [...toml, ...(v.is(setting, []) ? list : []), text][0],
+  );
+  throw new ConfigError(
+    "CONFIG_MALFORMED",
+    `the environment variable ${name}: ${issueText(issues)}`,
+  );
+}
+
+function parseToml(text: string): readonly unknown[] {
   try {
-    value = parse(`value = ${text}`)["value"];
+    return [parse(`value = ${text}`)["value"]];
   } catch {
-    return text;
+    return [];
   }
-  return setting !== undefined && !v.is(setting, value) && v.is(setting, text) ? text : value;
 }
 
 /** Whether Kubernetes injects this variable for a service, such as SMALTI_HTTP_PORT=tcp://… for `smalti-http`. */
@@ -37,20 +51,26 @@ export function withEnvironment(
 ): Record<string, unknown> {
   const merged = structuredClone(input);
   for (const [name, text] of Object.entries(environment)) {
-    const [, table = "", key = ""] =
-      /^smalti_([a-z]+)_([a-z0-9_]+)$/.exec(name.toLowerCase()) ?? [];
+    // `log_witnesses` also begins with the table `log`.
+    const table =
+      [...tables.keys()]
+        .sort()
+        .findLast((one) => name.toLowerCase().startsWith(`smalti_${one}_`)) ?? "";
+    const key = name.toLowerCase().slice(`smalti_${table}_`.length);
     const settings = tables.get(table);
     if (settings === undefined || text === undefined) continue;
-    if (!(key in settings) && isKubernetesVariable(key, text)) continue;
-    if (!(key in settings))
+    const setting = Object.hasOwn(settings, key) ? settings[key] : undefined;
+    if (setting === undefined && isKubernetesVariable(key, text)) continue;
+    if (setting === undefined)
       throw new ConfigError(
         "CONFIG_MALFORMED",
         `the environment sets ${name}, but there is no setting ${table}.${key}`,
       );
-    merged[table] = {
-      ...(merged[table] as object | undefined),
-      [key]: parseSetting(text, settings[key]),
-    };
+    const entries = parseSetting(`${name} (${table}.${key})`, text, setting).map((value) => [
+      key,
+      value,
+    ]);
+    merged[table] = { ...(merged[table] as object | undefined), ...Object.fromEntries(entries) };
   }
   return merged;
 }

@@ -12,7 +12,7 @@
 export { blobRoutes } from "./api/blob-routes.ts";
 export { eventRoutes } from "./api/events-route.ts";
 export { fileLocationsRoute } from "./api/file-locations-route.ts";
-export type { GatewayHost } from "./api/host-api.ts";
+export type { GatewayHost, HealthSource } from "./api/host-api.ts";
 export { hostRoutes } from "./api/host-routes.ts";
 export { logRoutes } from "./api/log-routes.ts";
 export { messageRoutes } from "./api/message-routes.ts";
@@ -29,7 +29,7 @@ export { outflow } from "./limits/outflow.ts";
 export { Waiters } from "./limits/waiters.ts";
 export { listenOn } from "./listen.ts";
 export { consolePage } from "./pages/console-page.ts";
-export { mirrorPages, traceFile } from "./pages/mirror-pages.ts";
+export { mirrorPages } from "./pages/mirror-pages.ts";
 export { bodyOf, parseNatural, refuseCode, sendResult } from "./responses.ts";
 export { configureServer, withoutSchemas } from "./server.ts";
 export { AccessLog } from "./traffic/access-log.ts";

@@ -2,6 +2,7 @@ import type { Socket } from "node:net";
 import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastify";
 import { InvariantError, limits } from "../../../core/base/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
+import { withoutPorts } from "./forwarded-for.ts";
 import { shareFairly } from "./limits/fair-share.ts";
 import { boundIdleConnections, keepAliveMs } from "./limits/idle-connections.ts";
 import { boundLargeResponses } from "./limits/large-responses.ts";
@@ -69,7 +70,10 @@ export function configureServer(
   const server = Fastify({
     ...withoutSchemas,
     trustProxy: proxies.length > 0 && [...proxies],
-    rewriteUrl: ({ url = "/" }) => normaliseTarget(url),
+    rewriteUrl: ({ url = "/", headers }) => {
+      headers["x-forwarded-for"] &&= withoutPorts(headers["x-forwarded-for"].toString());
+      return normaliseTarget(url);
+    },
     clientErrorHandler: (error, socket) => clientErrorHandler(error, socket, observer),
     // The framework's own refusals have the same form as ours.
     frameworkErrors: (error, _, reply) =>

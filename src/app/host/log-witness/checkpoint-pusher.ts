@@ -1,7 +1,7 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { defined, toBase64 } from "../../../core/base/index.ts";
-import { consistencyProof, readNote, type Verifier } from "../../../core/crypto/index.ts";
+import { consistencyProof, leaseOf, readNote, type Verifier } from "../../../core/crypto/index.ts";
 import {
   findCosignature,
   type LogWitness,
@@ -31,6 +31,8 @@ const refusals: Readonly<Record<number, string>> = {
 
 export interface PusherDeps {
   readonly origin: string;
+  /** Least time between two submissions. */
+  readonly minIntervalMs: number;
   readonly archive: Archive;
   readonly verifier: Verifier;
   readonly dataDirectory: string;
@@ -57,6 +59,7 @@ export class CheckpointPusher {
   #failures = 0;
   /** When to retry or renew, by the monotonic clock. */
   #dueMs = 0;
+  #notBeforeMs = 0;
 
   constructor(witness: LogWitness & { readonly url: string }, deps: PusherDeps) {
     this.#witness = witness;
@@ -66,7 +69,15 @@ export class CheckpointPusher {
 
   get row(): LogWitnessRow {
     const { name, key } = this.#witness;
-    return { ...this.#cosigned, name, key, problem: this.#problem };
+    return { ...this.#cosigned, name, key, problem: this.#problem ?? this.#timeProblem() };
+  }
+
+  /** Clients judge a cosignature by its time, which the witness chooses. */
+  #timeProblem(): string | undefined {
+    if (this.#cosigned === undefined) return undefined;
+    const ageMs = Date.now() - 1000 * leaseOf(this.#cosigned.checkpoint, 1);
+    if (ageMs > -renewMs && ageMs < 3 * renewMs + this.#deps.minIntervalMs) return undefined;
+    return `its last cosignature is dated ${Math.round(Math.abs(ageMs) / 1000)} s ${ageMs > 0 ? "ago" : "ahead"}; compare its clock with that of this host`;
   }
 
   /** Loads the stored cosignature. The next request replaces a missing or damaged one. */
@@ -86,7 +97,7 @@ export class CheckpointPusher {
       return;
     }
     const isNew = this.#failures === 0 && signed.size !== this.#oldSize;
-    if (!isNew && performance.now() < this.#dueMs) return;
+    if (performance.now() < Math.max(this.#notBeforeMs, isNew ? 0 : this.#dueMs)) return;
     // Clients can fetch tiles only of the certified log.
     if (signed.size > (this.#deps.archive.certified()?.due.size ?? 0)) return;
     const problem = await this.#push(signed, signal).catch(
@@ -99,6 +110,7 @@ export class CheckpointPusher {
   #record(problem: string | undefined): void {
     const waitMs =
       problem === undefined ? renewMs : Math.min(retryMs.max, retryMs.first * 2 ** this.#failures);
+    this.#notBeforeMs = performance.now() + this.#deps.minIntervalMs;
     this.#dueMs = performance.now() + waitMs;
     this.#failures = problem === undefined ? 0 : this.#failures + 1;
     this.#problem = problem;

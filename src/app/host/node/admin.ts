@@ -1,9 +1,7 @@
-import { statfs } from "node:fs/promises";
 import type { IncomingHttpHeaders } from "node:http";
 import { isIP } from "node:net";
 import Fastify, { type FastifyInstance, type FastifyReply } from "fastify";
 import { fail, fromBase64, isDigest, limits, type Result } from "../../../core/base/index.ts";
-import { leaseOf } from "../../../core/crypto/index.ts";
 import { opinions } from "../../../core/opinion/index.ts";
 import {
   addresseeHeader,
@@ -23,6 +21,7 @@ import {
   setOpinionEndpoint,
   versionRoute,
 } from "../../shared/api/index.ts";
+import { kindOfSymptom, symptomFinding } from "../../shared/health/index.ts";
 import type { SplitService } from "../committee/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
 import { fsckRoutes } from "../fsck/index.ts";
@@ -37,6 +36,8 @@ import {
   takedownFeature,
 } from "./features.ts";
 import type { HostContext } from "./host-context.ts";
+import type { LastFindings } from "./update-metrics.ts";
+import { updateDiskMetrics, updateFindings, updateMetrics } from "./update-metrics.ts";
 
 /** The report of a host without a bucket. */
 const onDisk: Pick<BlobStoreReport, "in"> = { in: "disk" };
@@ -70,17 +71,26 @@ export async function openAdmin(
     const reason = `another host, ${config.moniker}, listens on this admin port; start the one that you mean, with an [admin] listen of its own`;
     return sendResult(reply.code(409), fail("OTHER_HOST", reason));
   });
+  const lastSeen: LastFindings = { findings: [] };
   server.get(healthRoute.route, (_, reply) => reply.send({ ok: true }));
   server.get(livenessRoute.route, (_, reply) => reply.send({ ok: true }));
-  server.get(readinessRoute.route, (_, reply) => {
-    const reason = notReadyReason(current());
-    return reply
-      .code(reason === undefined ? 200 : 503)
-      .send(reason === undefined ? { ok: true } : { ok: false, why: reason });
+  server.get(readinessRoute.route, async (_, reply) => {
+    const { moniker, health } = await current().gateway.health.report({ isPrivate: true });
+    const why = health.symptoms.find((one) => kindOfSymptom(one).isUnready)?.evidence;
+    const findings = health.symptoms.map((one) => symptomFinding(moniker, one));
+    return reply.code(why === undefined ? 200 : 503).send({ ok: why === undefined, why, findings });
   });
   server.get(versionRoute.route, (_, reply) => reply.send({ version }));
-  server.get(adminStatusRoute.route, (_, reply) => reply.send(current().gateway.status()));
+  server.get(adminStatusRoute.route, async (request, reply) => {
+    const { gateway } = current();
+    return reply.send(
+      "health" in (request.query as object)
+        ? await gateway.health.report({ isPrivate: true })
+        : gateway.status(),
+    );
+  });
   server.get(metricsRoute.route, async (_, reply) => {
+    await updateFindings(current(), lastSeen);
     updateMetrics(current());
     metrics.convicted.set(current().gateway.use(accountabilityFeature).evidence.convictedCount);
     await updateDiskMetrics(current());
@@ -214,63 +224,4 @@ export function browserRequestFault(
   )
     return undefined;
   return `the admin port does not answer browsers and commands under the name ${JSON.stringify(name)}; use an IP address or localhost, or add the name to [admin] hosts`;
-}
-
-/**
- * Returns why the host is not ready. A writer is ready if it signs, has links with a quorum and is not far behind. A
- * reader is ready if it follows a source.
- */
-function notReadyReason({ storage: { network }, role, writer, reader }: Epoch): string | undefined {
-  if (reader?.upgradeRequired !== undefined) return reader.problem;
-  if (reader !== undefined)
-    return reader.upstream === undefined
-      ? (reader.problem ?? "no source has responded yet")
-      : undefined;
-  const { submitFault } = writer ?? {};
-  if (submitFault !== undefined) return submitFault.detail;
-  const links = writer?.vitals.peers.length ?? 0;
-  if (links < network.quorum - 1)
-    return `links with ${links} of the ${network.quorum - 1} writers needed`;
-  return role.state.commit.index < (writer?.vitals.quorumCommit ?? 0) - limits.commitLagMax
-    ? "catching up"
-    : undefined;
-}
-
-async function updateDiskMetrics({ host: { metrics, home } }: Epoch): Promise<void> {
-  const { bavail, blocks, bsize } = await statfs(home.dataDirectory);
-  metrics.diskFree.set(bavail * bsize);
-  metrics.diskSize.set(blocks * bsize);
-}
-
-function updateMetrics({ storage, role, writer, reader }: Epoch): void {
-  const { metrics, heads, network } = storage;
-  const { state } = role;
-  metrics.height.set(heads.servedHeight);
-  metrics.protocol.set(state.protocol);
-  metrics.upgradeRequired.set(reader?.upgradeRequired === undefined ? 0 : 1);
-  metrics.commit.set(state.commit.index);
-  metrics.messages.set(state.messages);
-  metrics.pendingUpdates.set(state.pending.size);
-  metrics.logSize.set(heads.newest?.due.size ?? 0);
-  metrics.confirmed.set(
-    heads.newest === undefined ? 0 : leaseOf(heads.newest.note, network.quorum),
-  );
-  const vitals = writer?.vitals;
-  // A writer whose release has become too old must not keep the value from its last epoch.
-  if (reader?.upgradeRequired !== undefined) metrics.signing.reset();
-  if (vitals === undefined) return;
-  const isOut = ({ about, opinion }: (typeof vitals.opinions)[number]): boolean =>
-    opinion !== "ok" || state.convicted.has(about);
-  metrics.writersOut.set(vitals.opinions.filter(isOut).length);
-  metrics.writersOutMax.set(network.writers.length - network.quorum);
-  metrics.round.set(vitals.round);
-  metrics.quorumCommit.set(vitals.quorumCommit);
-  metrics.signing.set({ role: "writer" }, vitals.isSigning ? 1 : 0);
-  metrics.peers.set(vitals.peers.length);
-  metrics.pendingBytes.set(vitals.pendingBytes);
-  metrics.waitingBlocks.set(vitals.own["waitingBlocks"] ?? 0);
-  metrics.graphBlocks.set(vitals.own["graphBlocks"] ?? 0);
-  metrics.view.set(vitals.own["view"] ?? 0);
-  metrics.backlog.set(vitals.backlog);
-  metrics.linkBytes.set(writer?.sentBytes ?? 0);
 }

@@ -247,10 +247,11 @@ const signingFeature: Feature<{
 
 /** Cosignatures of outside witnesses on the transparency log. */
 export const logWitnessFeature: Feature<LogWitnessService> = {
-  open: ({ host: { logWitnesses, verifier, home }, storage, role }) =>
+  open: ({ host: { logWitnesses, verifier, home, config }, storage, role }) =>
     new LogWitnessService(logWitnesses, {
       ...storage,
       verifier,
+      minIntervalMs: 1000 * config.log_witnesses.min_interval_s,
       origin: storage.network.origin,
       dataDirectory: home.dataDirectory,
       signedCheckpoint: () =>

@@ -3,11 +3,14 @@ import { missingApprovals } from "../../../core/mirror/index.ts";
 import { BucketError } from "../../../io/ports/index.ts";
 import { excludedBy } from "../../client/local/index.ts";
 import type { PendingReport } from "../../shared/api/index.ts";
+import { debianTrace } from "../../shared/static-layout/index.ts";
+import { version } from "../config/index.ts";
 import { Offers } from "../content/index.ts";
-import { type GatewayHost, heightAt, type NeighbourHost, traceFile } from "../gateway/index.ts";
+import { type GatewayHost, heightAt, type NeighbourHost } from "../gateway/index.ts";
 import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature, logWitnessFeature } from "./features.ts";
+import { HealthMonitor } from "./health.ts";
 import type { GatewayContext } from "./http.ts";
 import type { EpochContext } from "./roles/roles.ts";
 import { hostStatus } from "./status.ts";
@@ -56,6 +59,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
       return healthy.map(({ url }) => url);
     }),
     status: () => hostStatus(epoch, use),
+    health: new HealthMonitor(epoch, use),
     pending: (id) => pendingReport(epoch, id),
     follow: (after, wait) => follow.after(after, wait),
     commitHeaders: (after) => follow.commitHeaders(after, writer?.newest()),
@@ -80,7 +84,8 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
       return feed.recordAt(client, sequence);
     },
     tail: (from, signal) => feed.tail(from, signal),
-    trace: () => traceFile(context),
+    trace: (tsMs, master) =>
+      debianTrace(tsMs, master, { host: config.moniker, creator: `smalti ${version}` }),
   };
   return context;
 }

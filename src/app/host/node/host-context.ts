@@ -27,6 +27,7 @@ import {
   refuseUnreadableGenesis,
 } from "../config/index.ts";
 import { Neighbours } from "../discovery/index.ts";
+import { DiskTrend, fullestVolume } from "../monitor/index.ts";
 import { RegisterService } from "../register-service/index.ts";
 import type { StorageBackend } from "../store/index.ts";
 import {
@@ -57,6 +58,7 @@ export interface HostContext {
   readonly config: Config;
   readonly home: Home;
   readonly genesisText: string;
+  readonly genesis: Network;
   readonly nodeKey: LoadedKey;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -72,6 +74,9 @@ export interface HostContext {
   readonly takedownChoices: OperatorChoices;
   readonly openState: StorageBackend["openState"];
   readonly reserve: DiskReserve;
+  readonly disk: DiskTrend;
+  /** By the monotonic clock. */
+  readonly startedMs: number;
   readonly pinnedData: PinnedPath;
   release(): Promise<void>;
 }
@@ -111,6 +116,7 @@ export async function openHostContext(
     config,
     home,
     genesisText,
+    genesis: network,
     nodeKey,
     log,
     verifier,
@@ -126,6 +132,8 @@ export async function openHostContext(
       auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
     }),
     pinnedData,
+    disk: new DiskTrend(() => fullestVolume(home.dataDirectory)),
+    startedMs: performance.now(),
     tickets: new Tickets(),
     bandwidth: createBandwidth(config.replication.bwlimit_in, config.replication.bwlimit_out),
     isJoining,
@@ -179,8 +187,7 @@ export async function openEpochStore(
   host: HostContext,
   { previous, onStore }: StoreTransition,
 ): Promise<OpenedEpochStore> {
-  const { config, home, genesisText, nodeKey, verifier, isJoining } = host;
-  const genesisNetwork = parseGenesis(genesisText, home.genesisFile);
+  const { config, home, genesis: genesisNetwork, nodeKey, verifier, isJoining } = host;
   const positionInputs = {
     chosen: genesisNetwork,
     verifier,
@@ -270,7 +277,7 @@ async function migrate({ home, log }: HostContext, genesisNetwork: Network): Pro
 }
 
 /** Name of the guard file (the last-signed record). Each epoch of each group has its own, because positions restart. */
-function guardFileName(network: EpochPosition["network"]): string {
+export function guardFileName(network: EpochPosition["network"]): string {
   const { group, epoch, parent }: GroupEpoch & Pick<EpochPosition["network"], "parent"> = network;
   if (epoch > 0) return `guard-${group.slice(0, 16)}-${epoch}`;
   return parent === undefined ? "guard" : `guard-${group.slice(0, 16)}`;

@@ -1,6 +1,7 @@
 import { CodedError, defined } from "../../../core/base/index.ts";
 import type { Submission } from "../../../core/consensus/index.ts";
 import { signatureLibrary } from "../../../io/signatures/index.ts";
+import { LocalHostFiles } from "../../client/verify/index.ts";
 import type { HostStatus } from "../../shared/api/index.ts";
 import { type Service, Supervisor } from "../../shared/async/index.ts";
 import { ConfigError, splitsIn } from "../../shared/genesis/index.ts";
@@ -9,6 +10,7 @@ import { type Config, homeOf, isWildcardAddress, splitEndpoint } from "../config
 import { UploadService } from "../publishing/index.ts";
 import { UploadLeases } from "../retention/index.ts";
 import type { HostStore } from "../store/index.ts";
+import { readHops } from "../store/index.ts";
 import { openAdmin } from "./admin.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
 import { leaveEpoch, rememberSplit } from "./epoch-storage.ts";
@@ -69,6 +71,7 @@ class Host {
   /** Whether the end of an epoch was reported and is not handled yet. */
   #isAdvanceDue = false;
   #isStopped = false;
+  #localUrl: () => string = () => "";
   /**
    * The start of the current epoch's services. If that epoch turns out to be over, the host leaves it only after they
    * have started.
@@ -117,6 +120,11 @@ class Host {
       http: httpUrl(listen, gateway.port),
       admin: httpUrl(config.admin.listen, admin.port),
     });
+    this.#localUrl = () =>
+      httpUrl(
+        listen.replace(/^0\.0\.0\.0:/, "127.0.0.1:").replace(/^\[::\]/, "[::1]"),
+        gateway.port,
+      );
     this.#services.add(
       { stop: () => this.#context.release() },
       observer,
@@ -127,6 +135,7 @@ class Host {
         stop: () => this.#store?.close(),
       },
       registers,
+      this.#context.disk,
       gateway,
       // Responds to the clients that still wait, before the gateway closes.
       {
@@ -195,6 +204,18 @@ class Host {
     await epoch.supervisor.start();
     epoch.writer?.resubmit(unordered);
     for (const split of splitsIn(this.#context.genesisText)) rememberSplit(epoch.storage, split);
+    await this.#informCommands(epoch.storage);
+  }
+
+  /** Commands in this home must find the current writers, even if all those of the genesis are gone. */
+  async #informCommands({ store }: Epoch["storage"]): Promise<void> {
+    const { home, genesis, log } = this.#context;
+    const hops = [...readHops(store.state, genesis, genesis.epoch)];
+    await new LocalHostFiles(home.directory, genesis.group)
+      .write(hops, this.#localUrl())
+      .catch((error: unknown) =>
+        log.info({ reason: String(error) }, "cannot record the committee for commands"),
+      );
   }
 
   #fatal(error: unknown): void {

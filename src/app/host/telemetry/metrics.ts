@@ -164,6 +164,10 @@ function healthMetrics({ gauge }: Pick<MetricFactories, "gauge">) {
       "confirmed_timestamp_seconds",
       "When a quorum last confirmed the newest state, POSIX seconds",
     ),
+    finding: gauge("finding", "1 for each finding about this host or the whole network", [
+      "code",
+      "severity",
+    ]),
     writersOut: gauge("writers_out", "Writers that are suspected, dead or convicted"),
     writersOutMax: gauge(
       "writers_out_max",

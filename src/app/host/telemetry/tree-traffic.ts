@@ -49,6 +49,15 @@ export class TreeTraffic {
     });
   }
 
+  get totals(): { readonly responses: number; readonly bytes: number } {
+    const totals = { responses: 0, bytes: 0 };
+    for (const { requests, bytes } of this.#tallies.values()) {
+      totals.bytes += bytes;
+      for (const count of requests.values()) totals.responses += count;
+    }
+    return totals;
+  }
+
   /** Returns the counters for the first name in a request's path. */
   tallyFor(name: string, isTree: (name: string) => boolean): Pick<Tally, "add"> {
     const known = this.#tallies.get(name);

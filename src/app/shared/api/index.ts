@@ -41,6 +41,7 @@ export {
 } from "./endpoint.ts";
 export * from "./epochs.ts";
 export * from "./following.ts";
+export * from "./health.ts";
 export * from "./log-witnesses.ts";
 export { type Pin, parsePin, snapshotsTree } from "./pin.ts";
 export * from "./publishing.ts";

@@ -5,6 +5,7 @@
  * that tree. The layout is not signed; it only locates data that the caller verifies.
  */
 
+export { debianTrace } from "./debian-trace.ts";
 export {
   findName,
   listFanOut,

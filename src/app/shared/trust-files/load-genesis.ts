@@ -13,7 +13,7 @@ export async function loadGenesis(path: string): Promise<LoadedNetwork> {
     throwUnlessMissing(path, error);
     throw new ConfigError(
       "GENESIS_MISSING",
-      `no genesis at ${path}; copy the network's genesis.json there, or pass its path with --genesis`,
+      `no genesis at ${path}; copy the network's genesis.json there`,
     );
   }
   const network = parseGenesis(decodeTextFile(bytes, path), path);

@@ -131,7 +131,7 @@ export function checkedFilter(
   const unmatched: Set<string> = new Set(rules?.map(({ pattern }) => pattern).filter(mustMatch));
   const last = rules?.findLastIndex(({ action }) => action === "exclude") ?? 0;
   for (const { pattern } of rules?.slice(last + 1) ?? [])
-    if (!/\.git|lost\+found/.test(pattern) && !isDeliberate(pattern))
+    if (!/\.git|lost\+found|\.(part|tmp)/.test(pattern) && !isDeliberate(pattern))
       options.onWarning?.(
         `--include "${pattern}" has no effect, because no --exclude follows it; to leave out the rest, add: --exclude '*'`,
       );

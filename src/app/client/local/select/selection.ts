@@ -20,6 +20,8 @@ interface SelectionOptions extends Pick<SlipOptions, "counterpart"> {
   readonly rules?: readonly FilterRule[] | undefined;
   /** Whether `.smaltiignore` files and the default names apply. */
   readonly usesIgnores?: boolean;
+  /** Further paths to leave out. */
+  readonly defers?: ((path: string) => boolean) | undefined;
   /** Whether a link counts as the file or directory that it leads to. */
   readonly followsLinks?: boolean;
   /** Called for a path that only its default name excludes; possibly several times. */
@@ -59,7 +61,9 @@ export class Selection {
     if (options.usesIgnores === true) warnOfOuterFiles(root, onWarning);
     const byIgnores = options.usesIgnores === true ? ignoredIn(files, options) : () => false;
     this.excludes = (path, isDirectory) =>
-      filter.excludes(path, isDirectory) || byIgnores(path, isDirectory);
+      filter.excludes(path, isDirectory) ||
+      byIgnores(path, isDirectory) ||
+      options.defers?.(path) === true;
   }
 
   /** Looks at an existing path. Returns `undefined` if it is left out. Throws LocalTreeError. */

@@ -12,8 +12,22 @@ import type {
   PendingReport,
 } from "../../../shared/api/index.ts";
 import type { Wait } from "../../../shared/async/index.ts";
+import type { HealthFinding, HostHealth } from "../../../shared/health/index.ts";
 import type { Archive, CertifiedHead } from "../../store/index.ts";
 import type { TreeHost } from "../files/tree-host.ts";
+
+/** What a host knows about its health. */
+export interface HealthSource {
+  /** With `probes`, a writer first tests ordering. `isPrivate` is for the admin port. */
+  report(options?: {
+    readonly probes?: boolean;
+    readonly isPrivate?: boolean;
+  }): Promise<HostStatus & { readonly health: HostHealth }>;
+  /** The findings about the writers and this host, and those about the replicated state. */
+  findings(): Promise<Readonly<Record<"hosts" | "state", readonly HealthFinding[]>>>;
+  /** `usedShare` is that of the disk, or `NaN`. The traffic is since the start. */
+  vitals(): Readonly<Record<"uptimeMs" | "usedShare" | "responses" | "bytes", number>>;
+}
 
 /** A host as its HTTP service sees it. */
 export interface GatewayHost extends TreeHost {
@@ -53,6 +67,7 @@ export interface GatewayHost extends TreeHost {
   /** The newest checkpoint that the transparency log's own key signed, as a note; `undefined` if it has no key. */
   readonly signedCheckpoint: () => string | undefined;
   status(): HostStatus;
+  readonly health: HealthSource;
   /** Returns the progress of an update that is accepted and neither published nor refused. */
   pending(id: Digest): PendingReport | undefined;
   /**

@@ -3,6 +3,7 @@ import { isDigest } from "../../../../core/base/index.ts";
 import {
   commitsEndpoint,
   type FollowerPosition,
+  findingsRoute,
   genesisEndpoint,
   type HeadProof,
   type HeadReply,
@@ -28,8 +29,17 @@ export function hostRoutes(server: FastifyInstance, currentHost: () => GatewayHo
   server.get(genesisEndpoint.route, (_, reply) =>
     reply.type("application/json").send(currentHost().genesisText),
   );
-  server.get(statusEndpoint.route, (_, reply) =>
-    reply.header("cache-control", "no-store").send(currentHost().status()),
+  server.get(statusEndpoint.route, async (request, reply) => {
+    const { health: mode } = request.query as { health?: unknown };
+    const host = currentHost();
+    return reply
+      .header("cache-control", "no-store")
+      .send(
+        mode === undefined ? host.status() : await host.health.report({ probes: mode === "probe" }),
+      );
+  });
+  server.get(findingsRoute.route, async (_, reply) =>
+    reply.header("cache-control", "no-store").send(await currentHost().health.findings()),
   );
   headRoute(server, currentHost);
   followRoute(server, currentHost);

@@ -5,6 +5,7 @@ import { directoryPage, type ListedDirectory } from "../pages/listing.ts";
 import { pagePolicy } from "../pages/page.ts";
 import { verifiedLinks } from "../pages/verified-links.ts";
 import { downloadLink } from "../references.ts";
+import { traceNameIn } from "./archive-trace.ts";
 import { cacheControlFor } from "./file-headers.ts";
 import type { ListingPage, PageQuery } from "./listings.ts";
 import type { PathContext } from "./request-context.ts";
@@ -46,13 +47,18 @@ export async function serveDirectory(
   const changedMs = (name: string): number | undefined =>
     host.archive.changedMs(tree, [...names, name].join("/"), record.height);
   const dates = listing.total <= datedEntriesMax ? { changedMs } : {};
-  return sendListing(context, location, { ...listing, ...dates, find: query.find });
+  return sendListing(context, location, {
+    ...listing,
+    ...dates,
+    generated: traceNameIn(host, location, names),
+    find: query.find,
+  });
 }
 
 async function sendListing(
   { host, request, reply, path, pages }: PathContext,
   location: TreeLocation,
-  listing: ListingPage & Pick<ListedDirectory, "find" | "changedMs">,
+  listing: ListingPage & Pick<ListedDirectory, "find" | "changedMs" | "generated">,
 ): Promise<FastifyReply> {
   const { height, tsMs } = location.record;
   const names = path.split("/").filter((name) => name !== "");

@@ -54,7 +54,7 @@ export interface TreeHost {
   /** Returns the height that the register of this name holds. `undefined` if it holds none, or URLs may not use it. */
   readonly registerHeight?: (name: string) => Promise<number | undefined>;
   /** Returns a trace file, like those of Debian's mirrors. */
-  readonly trace?: () => string;
+  readonly trace?: (tsMs: number, master: string) => string;
   /** Base URL under which clients reach the host. Without it, the `Host` header of a request is used. */
   readonly externalUrl?: string | undefined;
   /** Whether the operator has declared that the file at `TREE/PATH` never changes. */

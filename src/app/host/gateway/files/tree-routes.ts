@@ -9,6 +9,7 @@ import { clientOf } from "../limits/fair-share.ts";
 import { refusePath } from "../pages/refusal-page.ts";
 import { referenceTo } from "../references.ts";
 import { type Refusal, refuse } from "../refuse.ts";
+import { trySendTrace } from "./archive-trace.ts";
 import { locateDelayed } from "./delayed-location.ts";
 import {
   type File,
@@ -164,8 +165,7 @@ async function serveUnresolved(
 ): Promise<FastifyReply> {
   const { reply, path, rawPath } = context;
   if (await trySendMetalink(context, location, rawPath)) return reply;
-  const trace = trySendTrace(context, location);
-  if (trace !== undefined) return trace;
+  if (await trySendTrace(context, location)) return reply;
   if (refusal.isAbsent === true && !location.isPinned)
     await context.sign?.(context, {
       status: 404,
@@ -312,20 +312,4 @@ async function trySendMetalink(
     : host.staticMirrors?.holding({ tree: location.tree, path, digest: file.digest });
   sendMetalink(context, [...host.healthyMirrors(), ...(copies ?? [])], fields);
   return true;
-}
-
-/** Serves `project/trace/HOST` in a Debian archive, where Debian's tools look for it, if the tree has no such file. */
-function trySendTrace(
-  { host, reply }: RequestContext,
-  location: TreeLocation,
-): FastifyReply | undefined {
-  const path = `project/trace/${host.status().moniker}`;
-  if (host.trace === undefined || location.isPinned || location.names.join("/") !== path)
-    return undefined;
-  if (host.archive.entry(location.record, location.tree, ["dists"])?.kind !== "directory")
-    return undefined;
-  return reply
-    .header("cache-control", "max-age=60")
-    .type("text/plain; charset=utf-8")
-    .send(host.trace());
 }

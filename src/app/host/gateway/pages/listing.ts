@@ -8,6 +8,9 @@ import { type VerifiedLinks, verifiedAttribute, verifiedNote } from "./verified-
 /** A listing with at least this many entries has a search field. */
 const searchEntriesMin = 20;
 
+const howToInstall =
+  "<p>Get <code>smalti</code> from the publisher of these files, or build it from its source; never take it from a mirror that you want to verify. It installs as a Debian package, or with <code>npm install --global FILE</code>.</p>";
+
 function sizeText(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let value = bytes;
@@ -45,6 +48,8 @@ export interface ListedDirectory extends ListingPage {
   readonly verified?: VerifiedLinks | undefined;
   /** What the client searches for; empty if it wants everything. */
   readonly find: string;
+  /** A file that the host generates in this directory, unless the tree has it. */
+  readonly generated?: string | undefined;
   readonly changedMs?: ChangedMs;
 }
 
@@ -70,11 +75,16 @@ export function directoryPage(page: ListedDirectory): string {
     moniker: escapeHtml(moniker),
     up: rootHref,
     body: `<div class="head"><h1>${breadcrumbs(names)}</h1>${searchField(page)}</div>
-${intro}${page.verified ? verifiedNote(page.verified, rootHref) : ""}
-<table><thead><tr><th>Name</th><th class="n">Size</th><th class="n">Last modified (UTC)</th></tr></thead>
-<tbody>${parent}${rows}</tbody></table>
+<details><summary>${isRoot ? "Verify these files" : "Download and verify these files"}</summary>${intro}${howToInstall}</details>${page.verified ? verifiedNote(page.verified, rootHref) : ""}
+<table class="files"><thead><tr><th aria-sort="ascending">Name</th><th class="n">Size</th><th class="n">Last modified (UTC)</th></tr></thead>
+<tbody>${parent}${rows}${generatedRow(page)}</tbody></table>
 ${footer(page, rootHref)}`,
   });
+}
+
+function generatedRow({ generated: name, entries, find }: ListedDirectory): string {
+  if (name === undefined || find !== "" || entries.some((entry) => entry.name === name)) return "";
+  return `<tr><td><a href="${encodeURIComponent(name)}">${escapeHtml(name)}</a></td><td></td><td></td></tr>`;
 }
 
 function breadcrumbs(names: readonly string[]): string {

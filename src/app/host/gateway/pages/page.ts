@@ -23,8 +23,8 @@ export function dateText(ms: number | undefined): string {
   return ms === undefined ? "" : new Date(ms).toISOString().slice(0, 16).replace("T", " ");
 }
 
-const style = `:root{color-scheme:light dark;--paper:#fff;--ink:#161b25;--soft:#596273;--line:#dde1e8;--link:#1f4f96;--warn:#8a5300;--bad:#b3261e}
-@media (prefers-color-scheme:dark){:root{--paper:#11151c;--ink:#e4e8ef;--soft:#9aa5b6;--line:#2b323e;--link:#5f97e2;--warn:#e8b04b;--bad:#ff8a80}}
+const style = `:root{color-scheme:light dark;--paper:#fff;--ink:#161b25;--soft:#596273;--line:#dde1e8;--link:#1f4f96;--good:#1c6b3a;--warn:#8a5300;--bad:#b3261e}
+@media (prefers-color-scheme:dark){:root{--paper:#11151c;--ink:#e4e8ef;--soft:#9aa5b6;--line:#2b323e;--link:#5f97e2;--good:#6fcf97;--warn:#e8b04b;--bad:#ff8a80}}
 *{box-sizing:border-box}
 body{max-width:64rem;margin:auto;padding:0 clamp(1rem,4vw,3rem) 3rem;font:1rem/1.5 system-ui,sans-serif;color:var(--ink);background:var(--paper)}
 a{color:var(--link);text-underline-offset:.15em}
@@ -46,9 +46,15 @@ tr:hover td{background:color-mix(in srgb,var(--link) 7%,var(--paper))}
 .n{text-align:right;white-space:nowrap}
 td.dead{color:var(--warn);font-weight:600}td.convicted{color:var(--bad);font-weight:600}
 p{margin:.5rem 0;overflow-wrap:anywhere}.small{font-size:.875rem;color:var(--soft)}
+h2{margin:2rem 0 0;font-size:1.125rem;font-weight:600}
+.healthy{color:var(--good)}.degraded,.warning b{color:var(--warn)}.failing,.problem b{color:var(--bad)}
+.findings{margin:0;padding:0;list-style:none;overflow-wrap:anywhere}.findings li{padding:.5rem 0;border-bottom:1px solid var(--line)}
+dl{display:grid;grid-template-columns:minmax(6rem,max-content) minmax(55%,1fr);gap:.125rem 1.5rem;margin:.5rem 0}dt{color:var(--soft)}dd{margin:0;overflow-wrap:anywhere}
+.hosts td:first-child{width:auto;min-width:4rem}.hosts td:last-child{overflow-wrap:anywhere}
+summary{cursor:pointer;color:var(--link);font-size:.875rem}[aria-sort]::after{content:" ↑"/""}
 output{font-size:.875rem;color:var(--soft)}[data-smalti-state=failed]+output{color:var(--bad)}
 kbd{display:block;margin-top:.25rem;font:.875rem ui-monospace,"SF Mono",Consolas,monospace;user-select:all}
-@media (max-width:36rem){nav{margin:0}form,input{width:100%}:is(th,td)+:is(th,td){padding-left:.75rem;font-size:.75rem}td{height:2.75rem}}`;
+@media (max-width:36rem){nav{margin:0}form,input{width:100%}:is(th,td)+:is(th,td){padding-left:.75rem;font-size:.75rem}td{height:2.25rem}.files tr>:nth-child(3){display:none}header{padding:.5rem 0;gap:0 .75rem}.head{margin-top:.75rem}}`;
 
 /**
  * Filters a listing as the user types. Enter submits the search to the host, which searches all pages. Also loads

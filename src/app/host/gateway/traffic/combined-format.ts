@@ -1,4 +1,5 @@
 import { BlockList, isIP } from "node:net";
+import { withoutPorts } from "../forwarded-for.ts";
 import type { LoggedRequest } from "./observer.ts";
 
 /** Longest fields after escaping, bytes. GoAccess splits lines of more than 4096 bytes, which would let clients forge one. */
@@ -26,9 +27,11 @@ export class CombinedFormat {
   /** The nearest address that is not a trusted proxy. */
   #client({ peer = "0.0.0.0", forwardedFor }: LoggedRequest): string {
     let client = peer;
-    for (const hop of forwardedFor?.split(",").reverse() ?? []) {
-      if (isIP(hop.trim()) === 0 || !this.#proxies.check(client, familyOf(client))) break;
-      client = hop.trim();
+    for (const hop of withoutPorts(forwardedFor ?? "")
+      .split(",")
+      .reverse()) {
+      if (isIP(hop) === 0 || !this.#proxies.check(client, familyOf(client))) break;
+      client = hop;
     }
     return client.replace(/^::ffff:(?=\d+\.)|%.*/g, "");
   }

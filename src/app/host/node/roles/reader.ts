@@ -11,6 +11,7 @@ import type {
 import { fetchHops } from "../../../client/verify/index.ts";
 import type { FollowedEpoch, OpinionRow } from "../../../shared/api/index.ts";
 import { FairQueue, fetchingBytesMax, type Service } from "../../../shared/async/index.ts";
+import type { Symptom } from "../../../shared/health/index.ts";
 import { ServerError, type SsrfGuard } from "../../../shared/http/index.ts";
 import { fetchSplitGroups, SplitReachedError, storeHops } from "../../committee/index.ts";
 import { ignoreWrongSize, type Need } from "../../content/index.ts";
@@ -30,6 +31,9 @@ import { systemClock } from "./system-clock.ts";
 
 /** Accepted updates are prefetched while order time is at most this far behind, milliseconds. */
 const prefetchLagMaxMs = 60_000;
+
+/** Two long polls without a response mean that a reader is cut off, milliseconds. */
+const silenceMsMax = 40_000;
 
 /** Runs a reader: requests new commits from its sources, verifies and executes them, and serves the result. */
 export class Reader implements ReaderRole, Service {
@@ -70,7 +74,9 @@ export class Reader implements ReaderRole, Service {
   readonly #withoutNewCommits = new Set<string>();
   /** Calls for an older checkpoint since the running request for one began; 0 if none is running. */
   #olderHeadCalls = 0;
-  #problem: string | undefined;
+  #problem: Symptom | undefined;
+  /** The last valid response of any host, by the monotonic clock. */
+  #contactMs = 0;
   #halted: string | undefined;
   #upgradeRequired: Fault | undefined;
   readonly #prefetchQueue = new FairQueue<PublicKey>(fetchingBytesMax);
@@ -147,8 +153,26 @@ export class Reader implements ReaderRole, Service {
     return this.#upstream;
   }
 
-  get problem(): string | undefined {
-    return this.#halted ?? this.#problem;
+  /** Why this reader is not following, if so. */
+  get symptom(): Symptom | undefined {
+    const halted = this.#halted ?? this.#splitNote;
+    if (halted !== undefined)
+      return {
+        code: this.#upgradeRequired ? "upgrade-required" : "decision-needed",
+        evidence: halted,
+      };
+    const silentMs = performance.now() - this.#contactMs;
+    if (this.#upstream === undefined)
+      return {
+        code: "no-source",
+        evidence: this.#problem?.evidence ?? "starting: no source has responded yet",
+      };
+    if (silentMs < silenceMsMax || this.isPaused) return this.#problem;
+    return {
+      code: "no-source",
+      evidence:
+        this.#problem?.evidence ?? `no source has responded for ${Math.round(silentMs / 1000)} s`,
+    };
   }
 
   /** Stops requesting new commits, and reports `reason` as the problem. */
@@ -325,8 +349,7 @@ export class Reader implements ReaderRole, Service {
       onInvalid: (source, fault) => this.#onInvalidResponse(source, fault),
       onIdle: () => {
         if (this.#opinions.hasNoHealthySource && !this.isPaused)
-          this.#problem ??= "no source responds";
-        this.#problem = this.#splitNote ?? this.#problem;
+          this.#problem ??= { code: "no-source", evidence: "no source responds" };
       },
     };
   }
@@ -362,7 +385,6 @@ export class Reader implements ReaderRole, Service {
       const names = members.map((author) => network.writers[author]?.name);
       this.#splits.set(group, `${names.join(", ")}: ${group.slice(0, 16)}`);
     }
-    this.#problem = this.#splitNote ?? this.#problem;
   }
 
   get #splitNote(): string | undefined {
@@ -418,6 +440,7 @@ export class Reader implements ReaderRole, Service {
     if (fault === undefined) {
       this.#withoutHistory.clear();
       this.#upstream = source;
+      this.#contactMs = performance.now();
       this.#opinions.record(source, "ok", "its responses verify");
       this.#problem = undefined;
       this.#broadcast.onProgress(this.progress);
@@ -439,6 +462,7 @@ export class Reader implements ReaderRole, Service {
 
   /** Counts the sources that have nothing newer. With f+1 of them one is honest, and the reader is ready. */
   #onUpToDate(source: string): void {
+    this.#contactMs = performance.now();
     // Only configured sources count. All the others may belong to one attacker.
     if (!this.#sources.includes(source)) return;
     this.#withoutNewCommits.add(source);
@@ -446,7 +470,7 @@ export class Reader implements ReaderRole, Service {
     if (this.#withoutNewCommits.size < needed) return;
     this.#upstream ??= source;
     this.#opinions.record(source, "ok", "it has nothing newer");
-    this.#problem = this.#splitNote;
+    this.#problem = undefined;
   }
 
   #onInvalidResponse(source: string, fault: Fault): void {
@@ -457,6 +481,9 @@ export class Reader implements ReaderRole, Service {
       "follow: the source's response does not verify",
     );
     this.#opinions.record(source, "suspected", `its response does not verify: ${fault.detail}`);
-    this.#problem = `${source} sent a response that does not verify: ${fault.detail}`;
+    this.#problem = {
+      code: "source-invalid",
+      evidence: `${source} sent a response that does not verify: ${fault.detail}`,
+    };
   }
 }

@@ -209,6 +209,16 @@ export class Writer implements WriterRole, UploadWriter, Service {
     this.#loop.push(input);
   }
 
+  /** Resolves once the loop has handled the input, or has stopped. */
+  pushAndWait(input: HostInput): Promise<boolean> {
+    return this.#loop.pushAndWait(input);
+  }
+
+  /** This host's submissions that consensus has not ordered yet. */
+  get unordered(): readonly Submission[] {
+    return this.#machine.outstanding;
+  }
+
   async pushDurably(input: HostInput): Promise<Result<void>> {
     if (!(await this.#loop.pushAndWait(input))) return fail("STOPPED", "the host is stopping");
     await this.#storage.store.state.flushed();

@@ -1,0 +1,134 @@
+import { bytesText, limits } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import type { Symptom } from "../../shared/health/index.ts";
+import type { DiskUse } from "../monitor/index.ts";
+import { backupSymptoms } from "../monitor/index.ts";
+import type { FeatureLookup } from "./feature.ts";
+import { epochsFeature, logWitnessFeature } from "./features.ts";
+import type { EpochContext } from "./roles/roles.ts";
+import type { Writer } from "./roles/writer.ts";
+
+// What a host reports about itself. The status, `/readyz`, the metrics and all observers get it from here.
+
+/** A lease is stale after this many of its intervals, and no earlier than this, seconds. */
+const staleLease = { intervals: 5, minS: 300 };
+/** The time of the order may be this far ahead of a writer's clock, seconds. */
+const aheadMaxS = 300;
+const countedSuspectsMax = 100;
+
+/** Yields what keeps a host from following or voting, the most urgent first. */
+export function* progressSymptoms(epoch: EpochContext, use: FeatureLookup): Generator<Symptom> {
+  const { host, storage, writer, reader } = epoch;
+  const disk = host.reserve.problem ?? storage.store.blobs.space.problem;
+  if (disk !== undefined)
+    yield { code: "disk-full", evidence: disk.replaceAll(host.home.dataDirectory, "data") };
+  const list = storage.fetcher.overdueList;
+  if (list !== undefined)
+    yield { code: "change-list-missing", evidence: `waits for the change list ${list}` };
+  const { progress } = use(epochsFeature).snapshots;
+  if (progress !== undefined)
+    yield {
+      code: "catching-up",
+      evidence: `fetching a snapshot of the state: ${progress.pieces} of ${progress.total} pieces`,
+    };
+  const ofRole = writer ? writerSymptom(writer, storage.network) : reader.symptom;
+  if (ofRole !== undefined) yield ofRole;
+  const registers = host.registers.progress;
+  if (registers !== undefined)
+    yield {
+      code: "registers-missing",
+      evidence: `fetching registers from earlier writers: ${registers.transferred} so far`,
+    };
+  else if (writer && host.registers.isMissingWrites)
+    yield { code: "registers-missing", evidence: "lacks its registers" };
+}
+
+function writerSymptom(
+  { hasLeft, vitals, submitFault, state }: Writer,
+  { writers, quorum }: Network,
+): Symptom | undefined {
+  const { returning, peers, opinions, quorumCommit } = vitals;
+  const notSigning = (evidence: string): Symptom => ({ code: "not-signing", evidence });
+  if (hasLeft)
+    return notSigning(
+      "joined a group that splits off, and waits until all its members have signed; see: smalti split show",
+    );
+  if (returning !== undefined && returning.needed >= writers.length)
+    return notSigning(
+      "cannot sign: its guard or write-ahead log is incomplete, and there are too few other writers to report what it signed; restore its data, or see: smalti epoch refound --help",
+    );
+  if (returning !== undefined)
+    return notSigning(
+      `following until it is safe to sign: ${returning.answers} of ${returning.needed} answers`,
+    );
+  // A host that has an opinion on all others has reached them, or has waited long enough.
+  const starting = opinions.length < writers.length - 1 ? "starting: " : "";
+  if (peers.length < quorum - 1)
+    return {
+      code: "too-few-links",
+      evidence: `${starting}links with ${peers.length} of the ${quorum - 1} writers needed`,
+    };
+  if (state.commit.index < quorumCommit - limits.commitLagMax)
+    return { code: "catching-up", evidence: "catching up" };
+  if (submitFault?.code === "BUSY") return { code: "overloaded", evidence: submitFault.detail };
+  return submitFault && notSigning(submitFault.detail);
+}
+
+/** Returns the faults of a host that still works. Strangers get no figures about its disk, and nothing about backups. */
+export async function upkeepSymptoms(
+  { host, storage, writer }: EpochContext,
+  use: FeatureLookup,
+  { isPrivate }: { readonly isPrivate: boolean },
+): Promise<readonly Symptom[]> {
+  const symptoms = [
+    ...diskSymptoms(host.disk.read(), isPrivate),
+    ...(await contentSymptoms(storage.store.blobs)),
+  ];
+  const { leaseS } = storage.heads;
+  const ageS = Math.round(Date.now() / 1000 - leaseS);
+  if (
+    leaseS > 0 &&
+    ageS > Math.max(staleLease.minS, staleLease.intervals * host.config.consensus.lease_every_s)
+  )
+    symptoms.push({
+      code: "state-stale",
+      evidence: `by its clock, a quorum last confirmed its state ${ageS} s ago`,
+    });
+  const aheadS = Math.round(((writer?.state.tsMs ?? 0) - Date.now()) / 1000);
+  if (aheadS > aheadMaxS)
+    symptoms.push({
+      code: "time-ahead",
+      evidence: `the network's time is ${aheadS} s ahead of its clock, and new signatures carry that time`,
+    });
+  const failing = use(logWitnessFeature).rows.flatMap(({ name, problem }) =>
+    problem ? `the log witness ${name} has not cosigned: ${problem}` : [],
+  );
+  if (failing.length > 0) symptoms.push({ code: "witness-failing", evidence: failing.join("; ") });
+  if (isPrivate && writer) symptoms.push(...(await backupSymptoms(host.home.keysDirectory)));
+  return symptoms;
+}
+
+function diskSymptoms(disk: DiskUse | undefined, isPrivate: boolean): readonly Symptom[] {
+  if (disk === undefined) return [{ code: "disk-low", evidence: "its disk cannot be measured" }];
+  const trend =
+    disk.daysLeft === undefined
+      ? ""
+      : `, and is full in ${Math.ceil(disk.daysLeft)} days at its current rate`;
+  const space = isPrivate ? `has ${bytesText(disk.freeBytes)} left` : "is running out of space";
+  return disk.isLow ? [{ code: "disk-low", evidence: `its disk ${space}${trend}` }] : [];
+}
+
+async function contentSymptoms({ suspects, cold }: BlobStore): Promise<readonly Symptom[]> {
+  const symptoms: Symptom[] = [];
+  let count = 0;
+  for await (const _ of suspects.all()) if (++count === countedSuspectsMax) break;
+  if (count > 0)
+    symptoms.push({
+      code: "content-damaged",
+      evidence: `missing or damaged files: ${count}${count === countedSuspectsMax ? " or more" : ""}`,
+    });
+  if (cold?.report().trouble !== undefined)
+    symptoms.push({ code: "bucket-failing", evidence: "requests to its bucket fail" });
+  return symptoms;
+}

@@ -1,0 +1,210 @@
+/**
+ * - `problem`: publishing is impossible, or data is at risk.
+ * - `warning`: something is broken, and the network tolerates it.
+ * - `unknown`: something could not be probed.
+ * - `note`: worth knowing; it does not change the verdict.
+ */
+export type Severity = "problem" | "warning" | "unknown" | "note";
+
+/**
+ * - `verified`: observed directly, or proven by signatures.
+ * - `confirmed`: reported by more writers than may be faulty.
+ * - `reported`: a host's own word.
+ */
+export type Basis = "verified" | "confirmed" | "reported";
+
+/** One fact about the health of a network. */
+export interface HealthFinding {
+  readonly code: FindingCode;
+  readonly severity: Severity;
+  readonly basis: Basis;
+  /** Absent if it concerns the whole network. */
+  readonly host?: string | undefined;
+  /** The evidence. */
+  readonly why: string;
+  /** The command or setting that cures it. */
+  readonly next: string;
+}
+
+interface SymptomKind {
+  readonly cure: string;
+  /** Whether a writer with it does not count towards a quorum. */
+  readonly stopsVotes?: true;
+  /** Whether it fails `/readyz`. */
+  readonly isUnready?: true;
+  /** Default: `warning`. No host can fail a check by its own word. */
+  readonly severity?: Exclude<Severity, "problem">;
+}
+
+const out = { stopsVotes: true, isUnready: true } as const;
+const addSpace = "on that host, add space, or lower [retain] heights and run: smalti gc";
+const backUp = "back up config/ of that host, and record it there: touch config/backed-up";
+
+/** What a host can report about itself. The cure is never the host's own text. */
+const symptomKinds = {
+  "disk-full": { stopsVotes: true, cure: `${addSpace}; mount a volume that is absent` },
+  "store-incomplete": {
+    stopsVotes: true,
+    cure: "on that host, mount or restore what is gone, and restart it; if it is the only writer, first copy its trees: smalti get TREE",
+  },
+  "store-unwritable": {
+    stopsVotes: true,
+    cure: "on that host, give its user write access to all of data/, or repair or remount that volume",
+  },
+  "disk-low": { cure: addSpace },
+  "change-list-missing": {
+    stopsVotes: true,
+    cure: "if no other host has it, restore data/blobs/packs on that host",
+  },
+  "content-damaged": {
+    cure: "on that host, run: smalti fsck --repair; if no host has the files: smalti publish DIR TREE --checksum",
+  },
+  "bucket-failing": {
+    cure: "on that host, correct [blobs] s3 or its credentials; its log has the cause",
+  },
+  "registers-missing": {
+    cure: "mount or restore data and data/registers on that host; if the committee has just changed, start the removed writers",
+  },
+  "not-signing": {
+    ...out,
+    cure: "start the other writers, and wait; if it lasts, replace that one: smalti member replace NAME REQUEST",
+  },
+  "too-few-links": {
+    ...out,
+    cure: "start the other writers, and open the port of [net] listen between all of them",
+  },
+  "ordering-stalled": {
+    ...out,
+    cure: "cure the findings of the other writers; if there are none, restart that one",
+  },
+  overloaded: { isUnready: true, cure: "wait, or send fewer messages to that writer" },
+  "catching-up": { ...out, cure: "wait for it: smalti status --wait" },
+  "upgrade-required": { ...out, cure: "install a newer release on that host, and restart it" },
+  "decision-needed": {
+    stopsVotes: true,
+    cure: "the operators must choose a side; see: smalti split show, or after a refounding: smalti epoch resume --help",
+  },
+  "no-source": {
+    ...out,
+    cure: "on that host, list a reachable host in [sync] from, or open the firewall to its sources",
+  },
+  "source-invalid": { cure: "on that host, remove that source from [sync] from" },
+  "state-stale": {
+    cure: "if the writers are healthy, correct the clock of that host, or list a current host in its [sync] from",
+  },
+  "time-ahead": {
+    cure: "synchronise the clock of that host; if it is right, wait that long, since the network's time never goes back",
+  },
+  "witness-failing": {
+    cure: "start the witness, or correct its clock, or its line in the file of [log_witnesses] policy",
+  },
+  "backup-outdated": { cure: backUp },
+  "backup-unknown": { severity: "note", cure: backUp },
+} as const satisfies Record<string, SymptomKind>;
+
+/** What is concluded from several reports, or from the replicated state. */
+const conclusionKinds = {
+  "publishing-halted": ["problem", "confirmed"],
+  "height-unserved": ["problem", "confirmed"],
+  "heights-lost": ["problem", "verified"],
+  "state-unproven": ["problem", "verified"],
+  "checkpoint-uncertified": ["problem", "confirmed"],
+  "content-at-risk": ["problem", "confirmed"],
+  "registers-unavailable": ["problem", "confirmed"],
+  "secret-unusable": ["problem", "confirmed"],
+  "key-formats-clash": ["problem", "verified"],
+  "signatures-missing": ["problem", "confirmed"],
+  "update-stuck": ["problem", "confirmed"],
+  "writer-offence": ["problem", "confirmed"],
+  "execution-skipped": ["problem", "verified"],
+  "no-spare-writer": ["warning", "reported"],
+  "host-unreachable": ["warning", "verified"],
+  "host-mismatch": ["warning", "verified"],
+  "response-invalid": ["warning", "verified"],
+  "writer-convicted": ["warning", "confirmed"],
+  "link-down": ["warning", "reported"],
+  "http-blocked": ["warning", "reported"],
+  "clock-wrong": ["warning", "reported"],
+  "update-slow": ["warning", "confirmed"],
+  "host-behind": ["warning", "reported"],
+  "releases-differ": ["warning", "reported"],
+  "protocol-old": ["warning", "confirmed"],
+  "not-probed": ["unknown", "verified"],
+  "secret-doubtful": ["note", "confirmed"],
+  "execution-skipped-earlier": ["note", "verified"],
+} as const satisfies Record<string, readonly [Severity, Basis]>;
+
+/** The code of something that a host reports about itself. */
+export type SymptomCode = keyof typeof symptomKinds;
+/** The code of something that an observer concludes. */
+export type ConclusionCode = keyof typeof conclusionKinds;
+/** A stable code (`docs/reference/findings.md`). */
+export type FindingCode = SymptomCode | ConclusionCode;
+
+/** Something that a host reports about itself. */
+export interface Symptom {
+  readonly code: SymptomCode;
+  readonly evidence: string;
+}
+
+/** Whether this release knows a symptom. */
+export const isSymptomCode = (code: string): code is SymptomCode =>
+  Object.hasOwn(symptomKinds, code);
+/** Whether this release knows a conclusion. */
+export const isConclusionCode = (code: string): code is ConclusionCode =>
+  Object.hasOwn(conclusionKinds, code);
+/** Returns what a symptom implies. */
+export const kindOfSymptom = ({ code }: Symptom): SymptomKind => symptomKinds[code];
+
+/** Turns a host's report into a finding. */
+export function symptomFinding(host: string, symptom: Symptom): HealthFinding {
+  const { severity = "warning", cure: next } = kindOfSymptom(symptom);
+  return {
+    code: symptom.code,
+    severity,
+    basis: "reported",
+    host,
+    why: `${host}: ${symptom.evidence}`,
+    next,
+  };
+}
+
+/** Creates a finding that no single host has reported. */
+export function conclusion(
+  code: ConclusionCode,
+  why: string,
+  next: string,
+  host?: string,
+): HealthFinding {
+  const [severity, basis] = conclusionKinds[code];
+  return { code, severity, basis, host, why, next };
+}
+
+/** The worst severity among the findings, in a word. */
+export type HealthVerdict = "failing" | "degraded" | "unknown" | "healthy";
+
+const verdicts = {
+  problem: "failing",
+  warning: "degraded",
+  unknown: "unknown",
+  note: "healthy",
+} as const;
+const rankOf = ({ severity }: HealthFinding): number => Object.keys(verdicts).indexOf(severity);
+
+/** Sorts findings, the worst first. */
+export const bySeverity = (findings: readonly HealthFinding[]): readonly HealthFinding[] =>
+  [...findings].sort((a, b) => rankOf(a) - rankOf(b));
+
+/** Returns the verdict on a set of findings. */
+export const healthVerdict = (findings: readonly HealthFinding[]): HealthVerdict =>
+  verdicts[bySeverity(findings)[0]?.severity ?? "note"];
+
+const basisTexts = {
+  verified: "verified",
+  confirmed: "holds if at most f writers lie",
+  reported: "a host's own word",
+} as const;
+
+/** Returns the code of a finding, and how far it can be trusted. */
+export const findingLabel = ({ code, basis }: HealthFinding): string =>
+  `${code}, ${basisTexts[basis]}`;
