@@ -176,7 +176,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "keys",
         description:
-          "create, list, split and restore local key files (for threshold keys, see smalti key)",
+          "create, list, split and restore local key files (for threshold keys, see smalti key --help)",
         load: async () => (await import("./hosts/keys-commands.ts")).keysCommands,
       },
       {
@@ -232,7 +232,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "key",
         description:
-          "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys)",
+          "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys --help)",
         load: async () => (await import("./threshold-keys/key-commands.ts")).keyCommands,
       },
     ],

@@ -113,9 +113,7 @@ async function explain(
       `no pending update or change has an id that starts with ${target}; for a finished one, pass the full id`,
     );
   }
-  const rules = (await certifiedRules(trust, servers).catch(() => [])).filter(
-    ({ rule }) => rule.tree === tree,
-  );
+  const rules = (await certifiedRules(trust, servers)).filter(({ rule }) => rule.tree === tree);
   const keys = await unusableKeys(rules, trust, servers);
   const reasons = keys.map(({ why, next }) => ({ why, next }));
   if (reasons.length > 0)

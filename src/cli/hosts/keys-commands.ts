@@ -29,7 +29,7 @@ export function keysCommands(program: Command): void {
   const keys = program
     .command("keys")
     .description(
-      "create, list, split and restore local key files (for threshold keys, see smalti key)",
+      "create, list, split and restore local key files (for threshold keys, see smalti key --help)",
     );
   withOutput(
     withHome(

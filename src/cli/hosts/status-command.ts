@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import { observeHosts, stateFindings } from "../../app/client/health/index.ts";
+import { fetchListedMirrors, observeHosts, stateFindings } from "../../app/client/health/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import {
   call,
@@ -15,7 +15,7 @@ import { messageOf } from "../../core/base/index.ts";
 import type { FaultBudget } from "../../core/consensus/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
-import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
+import { homeFindings, hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
 import { protocolLines, targetVersion } from "../lib/protocol-text.ts";
@@ -101,10 +101,11 @@ async function knownFindings(
   readonly all: readonly HealthFinding[];
   of(server: string): readonly HealthFinding[];
 }> {
-  const hosts = await observeHosts(trust, { others, mode: "known" });
+  const [listed, homes] = await Promise.all([fetchListedMirrors(trust), homeFindings(options)]);
+  const hosts = await observeHosts(trust, { others: [...others, ...listed.urls], mode: "known" });
   const state = await stateFindings(trust, hosts.servers, { isPatient: false });
   const all = (
-    await withPrivateFindings(bySeverity([...hosts.findings, ...state]), options, trust)
+    await withPrivateFindings(bySeverity([...hosts.findings, ...homes, ...state]), options, trust)
   ).filter(({ severity }) => severity !== "note");
   const nameOf = (server: string): string =>
     trust.network.writers[hosts.writers.findIndex(({ url }) => url === server)]?.name ?? server;

@@ -9,6 +9,7 @@ import {
 import {
   type EpochTrust,
   findRefusal,
+  isQuorumInEpoch,
   requestAny,
   requestQuorum,
 } from "../../app/client/verify/index.ts";
@@ -143,6 +144,16 @@ export async function loadNewestTrust(
     "NO_SERVER",
     `no server responded (${selectServers(options, trust).join(", ")}), and epoch ${trust.network.epoch}, the newest known here, may have ended; name any running host with --from`,
   );
+}
+
+/** Like {@link loadNewestTrust}, for a command that prints the committee. A server that responds may be cut off. */
+export async function loadTrustToShow(options: CommonOptions): Promise<EpochTrust> {
+  const trust = await loadNewestTrust(options);
+  if (!(await isQuorumInEpoch(trust.network)))
+    printStderr(
+      `warning: epoch ${trust.network.epoch} may have ended, since no quorum of its writers confirms it; name a current host with --from, or see: smalti check`,
+    );
+  return trust;
 }
 
 /** Signs a change, submits it to consensus, and prints the outcome. */

@@ -32,6 +32,7 @@ import {
   type HostLabels,
   labelFlag,
   loadNewestTrust,
+  loadTrustToShow,
   proposeChange,
   publicKeyFlag,
   type SignerOptions,
@@ -149,7 +150,7 @@ async function withdraw(text: string, options: SignerOptions): Promise<void> {
 // ── queries ──
 
 async function list(options: CommonOptions): Promise<void> {
-  const { configuration } = (await loadNewestTrust(options)).network;
+  const { configuration } = (await loadTrustToShow(options)).network;
   if (options.output === "json") return printJson(configuration);
   const { epoch, faults, members, administrators, threshold } = configuration;
   printLine(
@@ -168,7 +169,7 @@ async function list(options: CommonOptions): Promise<void> {
 }
 
 async function showPlan(options: CommonOptions): Promise<void> {
-  const report = await fetchEpochReport(options, await loadNewestTrust(options));
+  const report = await fetchEpochReport(options, await loadTrustToShow(options));
   if (options.output === "json") return printJson(report);
   printLine(`as reported by ${report.host} (not verified)`);
   printChanges(report);
@@ -381,7 +382,7 @@ async function changeAdministrators(
 }
 
 async function showEpoch(options: CommonOptions): Promise<void> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadTrustToShow(options);
   const report = await fetchEpochReport(options, trust);
   const { lines, notReady } = await protocolOverview(report, trust, options);
   if (options.output === "json")

@@ -68,7 +68,7 @@ export function keyCommands(program: Command): void {
   const key = program
     .command("key")
     .description(
-      "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys)",
+      "manage threshold signing keys for apt, nix, ssh and minisign (for key files, see smalti keys --help)",
     );
   withOutput(
     withTrust(

@@ -17,14 +17,14 @@ import { editConfig } from "./edit-config.ts";
 import { LinkProxies } from "./link-proxies.ts";
 import { Net, smalti, until } from "./net.ts";
 
-/** Four writers and a reader, each with a small disk and a clock of its own. */
+/** Writers and a reader, each with a small disk and a clock of its own. */
 export class FaultyNet extends Net {
   links: LinkProxies | undefined;
 
-  static async start(protocol: number, hasProxies: boolean): Promise<FaultyNet> {
+  static async start(protocol: number, hasProxies: boolean, writers: number): Promise<FaultyNet> {
     const directory = mkdtempSync(join(tmpdir(), "smalti-health-"));
     const net = new FaultyNet(
-      await createTestnet({ writers: 4, readers: 1, protocol, directory }),
+      await createTestnet({ writers, readers: 1, protocol, directory }),
       directory,
     );
     if (hasProxies) net.links = await LinkProxies.between(net.testnet);

@@ -2,7 +2,15 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, renameSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
@@ -78,6 +86,10 @@ const refuse = (paths: RegExp) => async (): Promise<Cure> => {
   );
   return () => proxy.close().then(undo);
 };
+function makeReadOnly(name: string): () => void {
+  execFileSync("mount", ["--bind", "-o", "ro", net.at(name), net.at(name)]);
+  return () => execFileSync("umount", ["-l", net.at(name)]);
+}
 const unused = async (): Promise<string> => `127.0.0.1:${(await freePorts(1))[0]}`;
 const fetchText = async (url: string): Promise<string> => (await fetch(url)).text();
 
@@ -219,10 +231,27 @@ const faults: readonly Row[] = [
     "store-unwritable",
     /^w1: .*EROFS.*remount/,
     false,
-    () => {
-      const large = net.at("w1/data/blobs/large");
-      execFileSync("mount", ["--bind", "-o", "ro", large, large]);
-      return () => execFileSync("umount", ["-l", large]);
+    () => makeReadOnly("w1/data/blobs/large"),
+  ],
+  [
+    "the keys are read-only",
+    "keys-unwritable",
+    /^w1: .*EROFS.*remount/,
+    false,
+    () => makeReadOnly("w1/config/keys"),
+  ],
+  [
+    "a snapshot could not be written",
+    "snapshot-missing",
+    /^w1: /,
+    false,
+    async () => {
+      const remount = makeReadOnly("w1/data/snapshots");
+      await net.must("epoch", "end");
+      return (next) => {
+        remount();
+        return runPrinted(next, "epoch end");
+      };
     },
   ],
   [
@@ -367,6 +396,54 @@ const firewalls: readonly Row[] = [
   ],
 ];
 
+const soleWriter: readonly Row[] = [
+  [
+    "its data was restored from a backup",
+    "heights-lost",
+    /at height 1, but height 2 .*restore/,
+    true,
+    async () => {
+      const [data, old, newest] = [net.at("w0/data"), net.at("old"), net.at("newest")];
+      const copy = (from: string, to: string) =>
+        execFileSync("rsync", ["-aHI", "--delete", `${from}/`, to]);
+      const whileStopped = async (change: () => unknown): Promise<void> => {
+        await net.host("w0").end();
+        change();
+        await net.host("w0").start();
+      };
+      await whileStopped(() => copy(data, old));
+      await publish("second", 100);
+      await net.agree(2);
+      await whileStopped(() => [copy(data, newest), copy(old, data)]);
+      return () => whileStopped(() => copy(newest, data));
+    },
+  ],
+  [
+    "its settings were broken after its start",
+    "not-probed",
+    /config\.toml/,
+    false,
+    () => {
+      const file = net.at("w0/config/config.toml");
+      const before = readFileSync(file);
+      writeFileSync(file, "[");
+      return () => writeFileSync(file, before);
+    },
+  ],
+  [
+    "its clock was ahead",
+    "time-ahead",
+    /s ahead of its clock.*wait/,
+    false,
+    async () => {
+      await net.restart("w0", {}, 330_000);
+      await publish("third", 100);
+      await net.restart("w0");
+      return () => undefined;
+    },
+  ],
+];
+
 async function serveAt(
   url: string,
   upstream: string,
@@ -381,13 +458,14 @@ async function serveAt(
   return { close: () => new Promise((done) => server.close(done).closeAllConnections()) };
 }
 
-for (const [title, rows, protocol] of [
-  ["firewalls", firewalls, 5],
-  ["hosts", faults, 4],
+for (const [title, rows, protocol, writers] of [
+  ["firewalls", firewalls, 5, 4],
+  ["hosts", faults, 4, 4],
+  ["a sole writer", soleWriter, 5, 1],
 ] as const)
   describe(`check names the cause and its cure: ${title}`, () => {
     before(async () => {
-      net = await FaultyNet.start(protocol, rows === firewalls);
+      net = await FaultyNet.start(protocol, rows === firewalls, writers);
       await publish("first", 400_000);
     });
     after(() => net.stop());

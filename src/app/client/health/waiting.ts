@@ -185,7 +185,7 @@ export async function fetchStableReports(trust: EpochTrust): Promise<PendingRepo
   const waiting = { ...latest, needed: quorum, busy, opinions: opinions ?? new Map(), isSettled };
   if (latest.updates.every(({ unsigned }) => unsigned === undefined)) return waiting;
   const servers = writers.flatMap(({ name, http }) => (up.has(name) ? [http] : []));
-  const rules = await certifiedRules(trust, servers).catch(() => []);
+  const rules = await certifiedRules(trust, servers);
   return { ...waiting, unusableKeys: await unusableKeys(rules, trust, servers) };
 }
 

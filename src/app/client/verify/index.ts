@@ -48,7 +48,7 @@ export {
 } from "./read/walk-remote-changes.ts";
 export { getMetadata } from "./static/plain-http.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
-export { requireCurrentCommittee } from "./trust/current-committee.ts";
+export { isQuorumInEpoch, requireCurrentCommittee } from "./trust/current-committee.ts";
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";
 export { checkReceipt } from "./trust/evidence.ts";

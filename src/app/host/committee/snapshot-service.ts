@@ -91,6 +91,8 @@ export class SnapshotService implements Service {
    */
   #adopting: Promise<void> = Promise.resolve();
   #running: Promise<unknown> = Promise.resolve();
+  /** Whether this host lacks the snapshot of an epoch that should have one. */
+  isMissing = false;
 
   constructor(deps: SnapshotDeps) {
     this.#deps = deps;
@@ -176,6 +178,7 @@ export class SnapshotService implements Service {
     const snapshots = [readOfferedSnapshot(store.state), readUnconfirmedSnapshot(store.state)];
     const isMissing = isExpected && snapshots.every((snapshot) => snapshot?.epoch !== epoch);
     if (this.#isStopped) return;
+    this.isMissing = isMissing;
     metrics.snapshotMissing.set(Number(isMissing));
     if (isMissing) log.warn({ epoch }, "this host has no snapshot of the state for this epoch");
   }

@@ -52,7 +52,8 @@ export class HealthMonitor implements HealthSource {
     const store = await this.#store.get();
     const symptoms = [...progressSymptoms(this.#epoch, this.#use), ...store];
     const isStalled = this.#probe?.noticeStall() === true || !isOrdered;
-    if (isStalled && !symptoms.some((one) => kindOfSymptom(one).stopsVotes))
+    const isExplained = symptoms.map(kindOfSymptom).some((one) => one.stopsVotes && one.isUnready);
+    if (isStalled && !isExplained)
       symptoms.push({ code: "ordering-stalled", evidence: "its messages are not being ordered" });
     const health = {
       nowMs: Date.now(),
@@ -117,9 +118,11 @@ export class HealthMonitor implements HealthSource {
       ];
     const error =
       (await storeAccessError(host.home.dataDirectory)) ?? storage.store.blobs.space.writeError;
-    return error
-      ? [{ code: "store-unwritable", evidence: `cannot write to its store (${error})` }]
-      : [];
+    if (error)
+      return [{ code: "store-unwritable", evidence: `cannot write to its store (${error})` }];
+    const keysError = writer && (await storeAccessError(host.home.keysDirectory));
+    const evidence = `cannot write to config/keys (${keysError}), which the next epoch needs`;
+    return keysError ? [{ code: "keys-unwritable", evidence }] : [];
   }
 
   #trust(): EpochTrust {

@@ -85,6 +85,8 @@ export async function upkeepSymptoms(
     ...diskSymptoms(host.disk.read(), isPrivate),
     ...(await contentSymptoms(storage.store.blobs)),
   ];
+  if (use(epochsFeature).snapshots.isMissing)
+    symptoms.push({ code: "snapshot-missing", evidence: "has no snapshot of this epoch's state" });
   const { leaseS } = storage.heads;
   const ageS = Math.round(Date.now() / 1000 - leaseS);
   if (

@@ -51,6 +51,12 @@ const symptomKinds = {
     stopsVotes: true,
     cure: "on that host, give its user write access to all of data/, or repair or remount that volume",
   },
+  "keys-unwritable": {
+    cure: "on that host, give its user write access to config/keys, or remount it",
+  },
+  "snapshot-missing": {
+    cure: "remove the cause that the log of that host names; then run: smalti epoch end",
+  },
   "disk-low": { cure: addSpace },
   "change-list-missing": {
     stopsVotes: true,

@@ -38,7 +38,12 @@ export async function requireCurrentCommittee(
 }
 
 /** Whether a quorum of the writers, each at its own address, reports this epoch. */
-async function isQuorumInEpoch({ writers, group, epoch, quorum }: Network): Promise<boolean> {
+export async function isQuorumInEpoch({
+  writers,
+  group,
+  epoch,
+  quorum,
+}: Network): Promise<boolean> {
   const statuses = await Promise.all(
     writers.map(({ http }) =>
       call(http, statusEndpoint, {}, { timeoutMs: 3000 }).catch(() => undefined),
