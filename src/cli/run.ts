@@ -6,7 +6,9 @@ import { parse } from "./program.ts";
 export async function run(args: readonly string[]): Promise<void> {
   const topic = args[0] === "help" ? topicText(args[1] ?? "", process.stdout.columns) : undefined;
   if (topic !== undefined) return void process.stdout.write(topic);
-  if (args[0] === "help" && args.length > 1)
+  if (args[0] === "help" && /^(?!help$)[a-z]/.test(args[1] ?? "") && !commandFor(args))
+    return run(args.slice(1, 2));
+  if (args[0] === "help" && args.length > 2)
     return run([
       ...args.slice(1).filter((word) => /^[a-z]/.test(word) && word !== "help"),
       "--help",

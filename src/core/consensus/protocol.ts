@@ -1,7 +1,7 @@
 import type { Author, Digest, PublicKey, Result } from "../base/index.ts";
 import type { Shape, Value } from "../codec/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import type { AcceptedBatch, BatchPoint } from "./batch.ts";
+import type { AcceptedBatch, BatchPoint, Segment } from "./batch.ts";
 import type { Consensus } from "./contract.ts";
 import type { FaultBudget } from "./faults.ts";
 import type { Finding, Misbehaviour, MisbehaviourKind } from "./misbehaviour.ts";
@@ -116,6 +116,8 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord>;
   /** The batch that `record` completes, from its parts in order. It has no tickets. */
   batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch;
+  /** The payload in a record, which may still be ordered after a restart. A host keeps the content that it names. */
+  payloadOf?(record: LogRecord): readonly Segment[];
   /** False if the guard is ahead of the log, which then lost something that the writer signed. */
   isVouchedFor(records: readonly LogRecord[], signer: { guard: number; self: Author }): boolean;
 

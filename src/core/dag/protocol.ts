@@ -12,6 +12,7 @@ import type {
   LogRecord,
   ParticipantParts,
   Protocol,
+  Segment,
 } from "../consensus/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import type { DagConfig } from "./block.ts";
@@ -65,6 +66,10 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
 
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord> {
     return readDagRecord(type, bytes);
+  }
+
+  payloadOf(record: LogRecord): readonly Segment[] {
+    return blockOf(record)?.segments ?? [];
   }
 
   batchOf(record: LogRecord, deps: readonly LogRecord[]): AcceptedBatch {

@@ -291,6 +291,7 @@ export {
   quotaOf,
   writablePatterns,
 } from "./update/policy.ts";
+export { recordId } from "./update/signed.ts";
 export {
   type ChangesRef,
   encodeHeld,

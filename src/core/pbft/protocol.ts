@@ -11,6 +11,7 @@ import type {
   LogRecord,
   ParticipantParts,
   Protocol,
+  Segment,
 } from "../consensus/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import { acceptedBatch } from "./batch.ts";
@@ -68,6 +69,11 @@ class PbftProtocol implements Protocol<BatchChain, PbftMisbehaviour> {
 
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord> {
     return readPbftRecord(type, bytes);
+  }
+
+  payloadOf(record: LogRecord): readonly Segment[] {
+    const logged = record as PbftRecord;
+    return logged.kind === "request" ? logged.request.segments : [];
   }
 
   batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch {

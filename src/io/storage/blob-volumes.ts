@@ -22,27 +22,30 @@ const changedKey = "meta/volumes-changed";
 /** Tells whether the directories of a blob store are still those that its index describes. */
 export class BlobVolumes {
   readonly #state: StateStore;
-  /** Bound: `parts`. */
-  readonly #directories: ReadonlyMap<string, PinnedPath>;
+  /** The directories and their id files. Bound: twice `parts`. */
+  readonly #pinned: ReadonlyMap<string, PinnedPath>;
 
-  private constructor(state: StateStore, directories: ReadonlyMap<string, PinnedPath>) {
+  private constructor(state: StateStore, pinned: ReadonlyMap<string, PinnedPath>) {
     this.#state = state;
-    this.#directories = directories;
+    this.#pinned = pinned;
   }
 
   /** Reads the ids, or creates them. On a full disk that has to wait for a later start. */
   static async open(directory: string, state: StateStore): Promise<BlobVolumes> {
-    const directories = new Map<string, PinnedPath>();
+    const pinned = new Map<string, PinnedPath>();
     for (const path of parts.map((part) => join(directory, part))) {
       await mkdir(path, { recursive: true, mode: 0o700 });
-      directories.set(path, new PinnedPath(path));
+      pinned.set(path, new PinnedPath(path));
     }
     const ids: string[] = [];
     try {
-      for (const path of parts.map((part) => join(directory, part, idName)))
+      for (const path of parts.map((part) => join(directory, part, idName))) {
         ids.push(
           (await unlessAbsent(path, () => readFile(path, "utf8"))) ?? (await createId(path)),
         );
+        // A directory may be emptied, and a new one may get the inode of the old one.
+        pinned.set(path, new PinnedPath(path));
+      }
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
     }
@@ -52,7 +55,7 @@ export class BlobVolumes {
       state.write([[idsKey, now]], before === undefined ? [] : [[changedKey, new Uint8Array(1)]]);
       await state.flushed();
     }
-    return new BlobVolumes(state, directories);
+    return new BlobVolumes(state, pinned);
   }
 
   /** Whether a volume was replaced, or has returned. It may have files that the index lacks, also erased ones. */
@@ -66,7 +69,7 @@ export class BlobVolumes {
 
   /** Why content must be neither written nor given up now: a directory is not the one that was opened. */
   get fault(): DiskFullError | undefined {
-    for (const [path, pinned] of this.#directories)
+    for (const [path, pinned] of this.#pinned)
       if (!pinned.isUnchanged)
         return new DiskFullError(
           `the volume with ${path} is gone, replaced or unreadable; its operator must mount it again, or restart the host`,

@@ -95,6 +95,7 @@ export class DiskBudget implements BlobSpace {
   }
 
   async check(bytes: number): Promise<void> {
+    if (bytes > 0) this.#volumes?.verify();
     if (bytes === 0 || bytes <= this.availableBytes) return;
     const room = (await this.#disposables.bytes()) + this.availableBytes;
     if (bytes > room) throw this.#error(bytes, room);

@@ -225,3 +225,11 @@ test("an upload fails if its volume goes before its end", async (t) => {
   await assert.rejects(store.putLarge(blob, content()), /is gone/);
   assert.equal(existsSync(at("large")), false);
 });
+
+test("an emptied directory does not pass for its volume", async (t) => {
+  const { store, at } = await openFilled(t);
+  await rename(at("large/.volume"), at("away"));
+  await assert.rejects(store.remove([largeBlob.digest]), /is gone/);
+  await rename(at("away"), at("large/.volume"));
+  await store.remove([largeBlob.digest]);
+});

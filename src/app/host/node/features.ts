@@ -139,7 +139,7 @@ export const retentionFeature: Feature<
     const isOwnClock = writer !== undefined && storage.network.writers.length === 1;
     return {
       collector: new GarbageCollector(
-        { ...deps, role, reserve: host.reserve, isOwnClock },
+        { ...deps, role, reserve: host.reserve, isOwnClock, recovered: writer?.recovered ?? [] },
         { reserves },
       ),
       repair: new ContentRepair({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),

@@ -12,6 +12,7 @@ import type { Heads } from "../sync/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { CollectionSchedule } from "./collection-schedule.ts";
 import { LiveSet, type LiveSetDeps } from "./live-set.ts";
+import type { LoggedUpdate } from "./logged-updates.ts";
 import { MissingContent } from "./missing-content.ts";
 import { type NamedHeights, readNamedHeights } from "./named-heights.ts";
 import { prunerFor } from "./prune-history.ts";
@@ -44,6 +45,7 @@ interface CollectorDeps extends LiveSetDeps {
   readonly reserve?: { prepareCollection(): Promise<void> };
   /** Whether the time that a quorum signs may come from this host alone. */
   readonly isOwnClock?: boolean;
+  readonly recovered?: readonly LoggedUpdate[];
   readonly log: Log;
   readonly metrics: Metrics;
 }
@@ -191,10 +193,7 @@ export class GarbageCollector implements Service {
       throw new CodedError("INCOMPLETE", "this host is still fetching its past; try again later");
     const live = new LiveSet(this.#deps, {
       retained,
-      // Uploads that are in progress have reservations. Interrupted ones give way when space is short.
-      uploads: store.blobs.space.hasRefused
-        ? []
-        : new UploadLeases(store.state, archive).lists(Date.now()),
+      uploads: this.#unorderedLists(),
       firstLeaf: pruner === undefined ? 0 : this.#firstNeededLeaf(retained),
       pruner: isDry ? undefined : pruner,
       directoriesFrom: archive.directoriesFrom,
@@ -231,6 +230,14 @@ export class GarbageCollector implements Service {
       "garbage collection finished",
     );
     return report;
+  }
+
+  /** Uploads that are in progress have reservations. Interrupted ones give way when space is short, unless they are logged. */
+  #unorderedLists(): readonly Digest[] {
+    const { archive, store, recovered = [] } = this.#deps;
+    const logged = recovered.flatMap(({ id, list }) => (archive.outcome(id) ? [] : list));
+    if (store.blobs.space.hasRefused) return logged;
+    return [...logged, ...new UploadLeases(store.state, archive).lists(Date.now())];
   }
 
   /**

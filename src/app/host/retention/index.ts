@@ -17,6 +17,7 @@ export { ContentRepair } from "./content-repair.ts";
 export { GarbageCollector } from "./garbage-collector.ts";
 export { isHeightWhole } from "./kept-heights.ts";
 export { LiveSet, type LiveSetDeps } from "./live-set.ts";
+export { type LoggedUpdate, unorderedUpdates } from "./logged-updates.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
 export { Resupply } from "./resupply.ts";
 export { type RetentionHost, retentionRoutes } from "./retention-routes.ts";

@@ -24,6 +24,7 @@ import {
 } from "../../committee/index.ts";
 import { type Config, splitEndpoint, version } from "../../config/index.ts";
 import { type UploadService, Witness } from "../../publishing/index.ts";
+import { unorderedUpdates } from "../../retention/index.ts";
 import { type EpochStorage, executionView } from "../epoch-storage.ts";
 import type { HostContext } from "../host-context.ts";
 import { Reader } from "./reader.ts";
@@ -87,6 +88,7 @@ export async function openWriter(
     self,
     verifier,
     machine: writerMachine({ host, storage }, { self, recovery, keys }),
+    recovered: unorderedUpdates(network, recovery.records),
     witness: new Witness({ config, store, dataDirectory, log }),
     connect: (target) => openLinks(linkOptions({ host, storage }, self, target)),
   });

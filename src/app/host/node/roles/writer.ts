@@ -33,6 +33,7 @@ import type { AppendedRecord, WitnessReport } from "../../../shared/api/index.ts
 import type { Service, Wait } from "../../../shared/async/index.ts";
 import { type DelegatedEffect, HostLoop, type WriterRole } from "../../loop/index.ts";
 import { HeldUpdates, type UploadWriter, type Witness } from "../../publishing/index.ts";
+import type { LoggedUpdate } from "../../retention/index.ts";
 import type { LogRequest } from "../../store/index.ts";
 import { AppendGate, PeerRequestQueue, readBack } from "../../sync/index.ts";
 import type { EpochStorage } from "../epoch-storage.ts";
@@ -86,6 +87,8 @@ export class Writer implements WriterRole, UploadWriter, Service {
    * iteration.
    */
   readonly #planWaiters: ((plan: Result<SplitPlan>) => void)[] = [];
+  /** The updates that its log held unordered at the start. */
+  readonly recovered: readonly LoggedUpdate[];
   readonly events: EventEmitter<WriterEvents> = new EventEmitter();
 
   constructor(
@@ -95,6 +98,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
       readonly self: Author;
       readonly verifier: Verifier;
       readonly witness: Witness;
+      readonly recovered: readonly LoggedUpdate[];
       /** Opens the links to the other writers. They push what they receive into this writer. */
       readonly connect: (writer: Writer) => Promise<Links>;
     },
@@ -105,6 +109,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
     this.#self = self;
     this.#verifier = verifier;
     this.#witness = witness;
+    this.recovered = options.recovered;
     this.#connect = options.connect;
     this.#appendGate = new AppendGate(
       storage.notifier,
