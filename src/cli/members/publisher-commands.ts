@@ -10,7 +10,6 @@ import { approve, showPending } from "../builders/approval-commands.ts";
 import {
   type CommonOptions,
   loadRoleKey,
-  loadTrust,
   secondsFlag,
   selectServers,
   withOutput,
@@ -84,7 +83,7 @@ export function publisherCommands(program: Command): void {
 }
 
 async function list(options: CommonOptions): Promise<void> {
-  const trust = await loadTrust(options);
+  const trust = await loadNewestTrust(options);
   const policy = await fetchPolicy(options, trust);
   if (options.output === "json") return printJson(policy);
   printTable(

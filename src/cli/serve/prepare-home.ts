@@ -44,9 +44,18 @@ export async function prepareHome(
   });
   const home = homeOf(directory, config);
   const given = withEnvironment(flags);
-  return config === undefined || isFoundingInterrupted(home)
-    ? found(home, flags.name ?? tree, given)
-    : reopen(home, config, given);
+  const isNew = config === undefined || isFoundingInterrupted(home);
+  try {
+    return await (isNew ? found(home, flags.name ?? tree, given) : reopen(home, config, given));
+  } catch (error) {
+    if (error instanceof ConfigError)
+      for (const setting of settingsOfFlags.filter(({ flag }) => given[flag] !== flags[flag]))
+        error.message = error.message.replace(
+          new RegExp(`--${setting.flag}(?!-)`),
+          variableOf(setting),
+        );
+    throw error;
+  }
 }
 
 /** The setting that each flag changes. */
@@ -57,12 +66,15 @@ const settingsOfFlags = [
   { flag: "admin", table: "admin", key: "listen" },
 ] as const;
 
+const variableOf = ({ table, key }: (typeof settingsOfFlags)[number]): string =>
+  `SMALTI_${table}_${key}`.toUpperCase();
+
 /** A host prefers the environment to its config file, so these variables count as flags. */
 function withEnvironment(flags: HomeFlags): HomeFlags {
   const merged = { ...flags };
-  for (const { flag, table, key } of settingsOfFlags) {
-    const name = `SMALTI_${table}_${key}`.toUpperCase();
-    const value = process.env[name];
+  for (const setting of settingsOfFlags) {
+    const [{ flag }, name] = [setting, variableOf(setting)];
+    const value = process.env[name]?.replace(/^"(.*)"$/, "$1");
     if (!value) continue;
     if ((flags[flag] ?? value) !== value)
       throw new ConfigError("USAGE", `--${flag} contradicts ${name}; remove one of them`);

@@ -153,8 +153,9 @@ async function publishThrough(
   // A later run with --watch must know what this one has published.
   const publishOnce = async (): Promise<void> => {
     const heights: number[] = [];
-    await publishWith({ onPublished: (published) => heights.push(published) });
-    for (const published of heights) await guard.onPublished(published);
+    const record = (agreed: number): number => heights.push(agreed);
+    await publishWith({ onPublished: record, onUnchanged: record });
+    for (const agreed of heights) await guard.onAgreed(agreed);
   };
   try {
     const isPublished = await publishFirst(

@@ -33,6 +33,7 @@ export interface UpdateFlags extends UpdateOptions, CommonOptions, SelectionFlag
   /** Whether to print no result. */
   readonly isQuiet?: boolean;
   readonly onPublished?: (height: number) => void;
+  readonly onUnchanged?: (height: number) => void;
   /** The mirror in the download link. Default: the writer that received the update. */
   readonly linkMirror?: string;
   /** How long to wait for the writers to check `source`, seconds. */
@@ -75,6 +76,7 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
   const result = await updateTree(session, update).finally(() => sending?.stop());
   await saveReceipt(result, session, flags);
   if (result.kind === "published") flags.onPublished?.(result.published.verified.height);
+  if (result.kind === "unchanged") flags.onUnchanged?.(result.plan.baseHeight);
   if (flags.isQuiet !== true) printResult(result, trust, sending, { ...flags, ...update.options });
 }
 

@@ -138,6 +138,20 @@ describe("smalti serve", () => {
     rmSync(local(".copy.Xy12Ab"));
   });
 
+  test("--watch waits for an ignore file that is being written, although it is not published", async () => {
+    const rules = openSync(local("d/.smaltiignore"), "w");
+    appendFileSync(rules, ".smaltiignore\n");
+    await put(local("d/private"), "private");
+    await put(local("d/public"), "public");
+    await serving.printed(/"d\/.smaltiignore" is open for writing/);
+    appendFileSync(rules, "private\n");
+    closeSync(rules);
+    await untilServed("d/public", "public");
+    assert.equal(await served("d/private"), 404);
+    for (const name of ["private", "public", ".smaltiignore"]) rmSync(local(`d/${name}`));
+    await untilServed("d/public", 404);
+  });
+
   test("--watch pauses rather than undo another command's change, also after a restart", async () => {
     assert.equal((await run("rm", "site/upload")).code, 0);
     await put(local("later"), "later");

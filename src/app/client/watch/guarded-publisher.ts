@@ -1,5 +1,7 @@
+import { posix } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Comparison, ImportHooks } from "../changes/index.ts";
+import { directoriesAbove, ignoreFileName } from "../local/index.ts";
 import { PathSet } from "../publish/index.ts";
 import type { ChangedPaths } from "./directory-watcher.ts";
 import type { TreeGuard } from "./tree-guard.ts";
@@ -36,7 +38,11 @@ export async function publishFinished(
   // After a wait, more files may have changed than the caller knows.
   for (let paths = changed; ; paths = "all") {
     await guard.load();
+    await files.findOwnFiles();
     let unfinished: readonly string[] = [];
+    const startedMs = Date.now();
+    // A scan may find a deletion that caused no event, and so has not had its quiet time.
+    const hasDeletions = paths === "all" && performance.now() < deadlineMs;
     const hooks: ImportHooks = {
       defers: files.defers,
       changedPaths: async (_, root) =>
@@ -44,8 +50,8 @@ export async function publishFinished(
       onCompared: async (comparison) => {
         await guard.check(comparison);
         const [first] = comparison.differences;
-        // The files have been read by now, so one that is finished was complete then.
-        if (first !== undefined) unfinished = await files.among(writtenPaths(comparison));
+        if (first !== undefined)
+          unfinished = await files.among(inputsOf(comparison, hasDeletions), startedMs);
         if (first === undefined || unfinished.length > 0) throw new NotNowError();
       },
     };
@@ -65,15 +71,27 @@ async function awaitFiles(
   deadlineMs: number,
 ): Promise<void> {
   let left = paths;
-  do {
-    await sleep(pollMs);
+  await sleep(pollMs);
+  while (performance.now() < deadlineMs) {
     left = await files.among(left);
-  } while (left.length > 0 && performance.now() < deadlineMs);
+    if (left.length === 0) return;
+    await sleep(pollMs);
+  }
   files.postpone(left);
 }
 
-function* writtenPaths({ differences }: Comparison): Generator<string> {
-  for (const { path, after } of differences) if (after?.kind === "file") yield path;
+/** Yields what decided an update: its files, their ignore files, and optionally the directories above deleted ones. */
+function* inputsOf({ differences }: Comparison, hasDeletions: boolean): Generator<string> {
+  let previous: readonly string[] = [];
+  for (const { path, after } of differences) {
+    const above = ["", ...directoriesAbove(path)];
+    const shared = above.map((directory) => posix.join(directory, ignoreFileName));
+    if (after === undefined && hasDeletions)
+      shared.push(...above.map((directory) => `${directory}/`));
+    yield* shared.filter((input) => !previous.includes(input));
+    previous = shared;
+    if (after?.kind === "file") yield path;
+  }
 }
 
 function toPathSet(paths: Iterable<string>): PathSet {

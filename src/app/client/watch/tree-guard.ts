@@ -61,6 +61,13 @@ export class TreeGuard {
     );
   }
 
+  /** Records the tree at a height at which it agreed with the directory. */
+  async onAgreed(height: number): Promise<void> {
+    const { client } = await this.#options.connect();
+    if (height > 0)
+      await this.#save(await client.rootOf(await client.head(height), this.#options.tree));
+  }
+
   /** Records a height that the watcher has published. Returns false if another change came just before it. */
   async onPublished(height: number): Promise<boolean> {
     const { client } = await this.#options.connect();

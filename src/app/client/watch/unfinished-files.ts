@@ -1,8 +1,8 @@
 import { lstatSync, type Stats, statSync } from "node:fs";
-import { join, relative } from "node:path";
+import { basename, join, relative } from "node:path";
 import type { Warn } from "../changes/index.ts";
 import type { FilterRule } from "../local/index.ts";
-import { excludedBy, isWithin, realPath, warnOnce } from "../local/index.ts";
+import { excludedBy, ignoreFileName, isWithin, realPath, warnOnce } from "../local/index.ts";
 import { filesOpenForWriting } from "./open-files.ts";
 
 /** The names under which rsync, browsers, FTP servers, editors and others write a file before they rename it. */
@@ -76,20 +76,23 @@ export class UnfinishedFiles {
     return true;
   };
 
-  /** Returns those of the files that are open for writing, or have changed within the quiet time. */
-  async among(paths: Iterable<string>): Promise<readonly string[]> {
-    const { directory, followsLinks } = this.#options;
-    const open = await filesOpenForWriting(followsLinks ? "/" : realPath(directory));
+  /** Returns the paths that are open for writing, or have changed since the quiet time before `readMs`. */
+  async among(paths: Iterable<string>, readMs: number = Date.now()): Promise<readonly string[]> {
+    const { quietMs } = this.#options;
+    const root = realPath(this.#options.directory);
+    const open = await filesOpenForWriting("/");
     const unfinished: string[] = [];
     for (const path of paths) {
-      const isOpen = open.has(followsLinks ? realPath(join(directory, path)).slice(1) : path);
+      const file = join(root, path);
+      const isOpen = open.has((this.#follows(path) ? realPath(file) : file).slice(1));
       if (isOpen)
         this.#warn(
           `${JSON.stringify(path)} is open for writing; the directory is published once it is closed`,
         );
+      const changedMs = this.#stat(path)?.ctimeMs ?? 0;
       // A file server's clock may be ahead.
-      const ageMs = Math.abs(Date.now() - (this.#stat(path)?.ctimeMs ?? 0));
-      if ((isOpen || ageMs < this.#options.quietMs) && unfinished.push(path) === trackedMax) break;
+      const isRecent = changedMs > readMs - quietMs && changedMs < Date.now() + quietMs;
+      if ((isOpen || isRecent) && unfinished.push(path) === trackedMax) break;
     }
     return unfinished;
   }
@@ -97,6 +100,8 @@ export class UnfinishedFiles {
   /** Lets the rest of the directory be published without these files. */
   postpone(paths: readonly string[]): void {
     for (const path of this.#postponed.size < trackedMax ? paths : []) {
+      // Half an ignore file would publish what the rest of it lists.
+      if (path.endsWith("/") || basename(path) === ignoreFileName) continue;
       this.#postponed.add(path);
       this.#warn(
         `${JSON.stringify(path)} is still being written, so the other files no longer wait for it`,
@@ -112,12 +117,14 @@ export class UnfinishedFiles {
     return this.#postponed.size < before;
   }
 
+  #follows(path: string): boolean {
+    return this.#options.followsLinks || basename(path) === ignoreFileName;
+  }
+
   /** Errors are left to the publication, which reports them. */
   #stat(path: string): Stats | undefined {
     try {
-      return (this.#options.followsLinks ? statSync : lstatSync)(
-        join(this.#options.directory, path),
-      );
+      return (this.#follows(path) ? statSync : lstatSync)(join(this.#options.directory, path));
     } catch {
       return undefined;
     }

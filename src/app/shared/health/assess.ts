@@ -129,13 +129,19 @@ const ownFindings = (host: SeenHost, height: number): readonly HealthFinding[] =
 ];
 
 function* quorumFindings(
-  { writers: { length: n }, quorum }: Network,
+  { writers: { length: n }, quorum, epoch }: Network,
   writers: readonly SeenHost[],
 ): Generator<HealthFinding> {
   const able = writers.filter(({ symptoms }) => !stopsVotes(symptoms)).length;
   const count = `${able} of ${n} writers can order and store updates, and the quorum is ${quorum}`;
   const next = "cure the warnings about the writers";
-  if (able < quorum)
+  if (writers.length === 0)
+    yield conclusion(
+      "publishing-halted",
+      `no writer of epoch ${epoch} responds, so nothing can be published from here; that epoch may have ended`,
+      `if the committee may have changed, name any running host with --from; otherwise ${next}`,
+    );
+  else if (able < quorum)
     yield conclusion("publishing-halted", `nothing new can be published: ${count}`, next);
   else if (able === quorum && able < n)
     yield conclusion("no-spare-writer", `one more failure stops publishing: ${count}`, next);
