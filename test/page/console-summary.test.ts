@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { conclusion } from "../../src/app/shared/health/index.ts";
 import type { VerifiedHead } from "../../src/core/proof/index.ts";
 import { summarise } from "../../src/page/console/summary.ts";
 import type { HostState, HostView, NetworkView } from "../../src/page/console/view.ts";
@@ -85,4 +86,11 @@ describe("the console says whether the hosts agree, and what to do", () => {
       /w1 counts as failed, so no further failure is tolerated\.$/,
     );
   });
+});
+
+test("a finding overrules tiles that all agree", () => {
+  const findings = [conclusion("host-mismatch", "", "", "w3")];
+  const { title, text } = summarise({ ...viewOf(), findings }, 0);
+  assert.equal(title, "Yes, but something needs attention.");
+  assert.doesNotMatch(text, /without harm/);
 });

@@ -1,5 +1,5 @@
 import type { HealthFinding } from "../../app/shared/health/index.ts";
-import { findingLabel } from "../../app/shared/health/index.ts";
+import { findingLabel, healthVerdict } from "../../app/shared/health/index.ts";
 import { el, find, setText, tile } from "./dom.ts";
 import { summarise } from "./summary.ts";
 import type { HostState, HostView, NetworkView, Proof } from "./view.ts";
@@ -28,9 +28,23 @@ export function showAgreement(view: NetworkView): void {
   showReasons(view.hosts.filter(({ reason }) => reason !== ""));
   find("#agree .findings").replaceChildren(
     ...(view.findings ?? []).slice(0, findingsMax).map(renderFinding),
+    ...((view.findings?.length ?? 0) > findingsMax
+      ? [el("li", {}, "For more, run: smalti check")]
+      : []),
   );
   document.title = `${summary.title} smalti`;
-  showIcon(worstState(view.hosts));
+  showIcon(worstState(view));
+}
+
+/** Removes the last verdict, whose evidence is no longer current. */
+export function showUnknown(reason: string): void {
+  const title = "This page cannot tell.";
+  setText(find("#agree .answer"), title);
+  setText(find("#agree .text"), reason);
+  for (const part of ["next", "hosts", "why", "findings"])
+    find(`#agree .${part}`).replaceChildren();
+  document.title = `${title} smalti`;
+  showIcon("open");
 }
 
 function renderFinding(finding: HealthFinding): HTMLElement {
@@ -132,9 +146,12 @@ function renderProof({ kind, bytes, url }: Proof, name: string, isOpen: boolean)
   );
 }
 
-function worstState(hosts: readonly HostView[]): HostState {
+function worstState({ hosts, findings = [] }: NetworkView): HostState {
   const order: readonly HostState[] = ["wrong", "silent", "late", "open"];
-  return order.find((state) => hosts.some((host) => host.state === state)) ?? "right";
+  return (
+    order.find((state) => hosts.some((host) => host.state === state)) ??
+    (healthVerdict(findings) === "healthy" ? "right" : "late")
+  );
 }
 
 const icons: Readonly<Record<HostState, readonly [color: string, path: string]>> = {

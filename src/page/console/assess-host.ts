@@ -92,7 +92,7 @@ export async function fetchReasons(hosts: readonly HostProbe[]): Promise<Reasons
   const reasons = new Map<string, { readonly by: string; readonly sinceMs: number }[]>();
   for (const row of [...rowsIn(json, "reasons"), ...rowsIn(json, "own")]) {
     const [by = "", about = "", opinion] = ["by", "about", "opinion"].map((f) => textIn(row, f));
-    const sinceMs = Number(row["sinceMs"]);
+    const sinceMs = typeof row["sinceMs"] === "number" ? Math.min(row["sinceMs"], Date.now()) : 0;
     if ((opinion !== "dead" && opinion !== "suspected") || !(sinceMs > 0)) continue;
     const known = reasons.get(about) ?? [];
     if (known.every((report) => report.by !== by)) reasons.set(about, [...known, { by, sinceMs }]);

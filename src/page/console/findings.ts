@@ -10,6 +10,8 @@ import type { HostProbe } from "./host-probe.ts";
 import { askJson, rowsIn, textIn } from "./request.ts";
 
 const findingsMax = 64;
+/** A writer first waits for its silent peers. */
+const findingsTimeoutMs = 12_000;
 
 /** Applies the model of `smalti check` to what the hosts have reported to this page. */
 export async function findingsOf(
@@ -28,19 +30,23 @@ export async function findingsOf(
   });
   const responsive = writers.filter(({ status }) => status !== undefined);
   return bySeverity([
-    ...own.filter(({ code }) => code !== "host-unreachable"),
+    ...own.filter(
+      ({ code, host }) =>
+        code !== "host-unreachable" ||
+        !writers.some(({ name, status }) => name === host && status === undefined),
+    ),
     ...(await agreedFindings(responsive, network.faults.f)),
   ]);
 }
 
-/** Returns the findings about keys and updates that more than f writers report in the same words. */
+/** Returns the findings about keys and updates that more than f writers report. A text needs as many. */
 async function agreedFindings(
   writers: readonly HostProbe[],
   f: number,
 ): Promise<readonly HealthFinding[]> {
   const lists = await Promise.all(
     writers.map(({ url }) =>
-      askJson(`${url}/.smalti/v1/findings`).then(
+      askJson(`${url}/.smalti/v1/findings`, findingsTimeoutMs).then(
         (json) => rowsIn(json, "state").slice(0, findingsMax),
         () => undefined,
       ),
@@ -63,10 +69,19 @@ async function agreedFindings(
           .map((texts) => [JSON.stringify(texts), texts]),
       ),
   );
-  return [...new Map(keyed.flatMap((rows) => [...rows]))].flatMap(
-    ([key, [code = "", why = "", next = ""]]) =>
-      isConclusionCode(code) && keyed.filter((rows) => rows.has(key)).length > f
-        ? conclusion(code, why, next)
-        : [],
+  const agreed = [...new Map(keyed.flatMap((rows) => [...rows]))].filter(
+    ([key]) => keyed.filter((rows) => rows.has(key)).length > f,
   );
+  const codes = valid.flatMap((rows) => [...new Set(rows.map((row) => textIn(row, "code") ?? ""))]);
+  return [...new Set(codes)].filter(isConclusionCode).flatMap((code) => {
+    const worded = agreed.flatMap(([, [other, why = "", next = ""]]) =>
+      other === code ? conclusion(code, why, next) : [],
+    );
+    if (worded.length > 0 || codes.filter((other) => other === code).length <= f) return worded;
+    return conclusion(
+      code,
+      "several writers report this, with different details",
+      "run: smalti check",
+    );
+  });
 }

@@ -13,12 +13,13 @@ export async function areForked(hosts: readonly HostProbe[], trust: Trust): Prom
   }
   const sizes = [...roots.keys()].sort((a, b) => b - a);
   const [newest = 0, ...older] = sizes;
-  const source = hosts.find(({ head }) => head?.logSize === newest);
+  // One host could withhold the proof.
+  const sources = hosts.filter(({ head }) => head?.logSize === newest).slice(0, 8);
   for (const size of older.slice(0, 8)) {
     const from = { size, root: roots.get(size) ?? "" };
     const to = { size: newest, root: roots.get(newest) ?? "" };
-    if (source !== undefined && (await provesDifferentPrefix(source.url, trust, [from, to])))
-      return true;
+    const proofs = sources.map(({ url }) => provesDifferentPrefix(url, trust, [from, to]));
+    if ((await Promise.all(proofs)).includes(true)) return true;
   }
   return false;
 }

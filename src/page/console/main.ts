@@ -9,7 +9,7 @@
 
 import { formatLink } from "../../app/shared/genesis/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { showAgreement } from "./agreement.ts";
+import { showAgreement, showUnknown } from "./agreement.ts";
 import { find, setText } from "./dom.ts";
 import { startFileCheck } from "./file-check.ts";
 import { HostWatcher } from "./host-watcher.ts";
@@ -76,9 +76,7 @@ async function refresh(): Promise<void> {
   try {
     trust ??= await loadNetwork(seeds);
   } catch {
-    setText(find("#agree .answer"), "This page cannot tell.");
-    setText(find("#agree .text"), `No response from ${seeds.join(" or ")}.`);
-    return;
+    return showUnknown(`No response from ${seeds.join(" or ")}.`);
   }
   // After the first load, tiles change only once all hosts have been queried again.
   const isFirst = view === undefined;
@@ -90,7 +88,7 @@ async function refresh(): Promise<void> {
 
 async function run(): Promise<never> {
   for (;;) {
-    await refresh().catch((error: unknown) => setText(find("#agree .text"), String(error)));
+    await refresh().catch((error: unknown) => showUnknown(String(error)));
     // Several hosts often announce the same change, and a faulty one could announce changes all the time.
     await new Promise((done) => setTimeout(done, refreshMinMs));
     await watch.next(refreshMaxMs);

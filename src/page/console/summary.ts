@@ -1,4 +1,4 @@
-import { isSymptomCode, kindOfSymptom } from "../../app/shared/health/index.ts";
+import { healthVerdict, isSymptomCode, kindOfSymptom } from "../../app/shared/health/index.ts";
 import type { HostView, NetworkView } from "./view.ts";
 
 /** The console's summary of the network, and what to do next. */
@@ -85,6 +85,7 @@ export function summarise(view: NetworkView, nowMs: number): Summary {
       text: "The hosts that responded agree on that.",
       next: "To publish a directory:",
       command: "smalti publish DIR NAME",
+      ...(healthVerdict(view.findings ?? []) === "failing" && describeHiddenFault(view)),
     };
   return {
     ...describeWriters(view, faultyHosts),
@@ -98,17 +99,23 @@ function describeHiddenFault({ hosts, newest, findings = [] }: NetworkView): Par
   const looksWell = (name: string | undefined): boolean =>
     hosts.some((host) => host.isWriter && host.name === name && host.state === "right");
   const isHalted = findings.some(({ code }) => code === "publishing-halted");
-  const hidden = findings.find(
+  const isHidden = findings.some(
     ({ code, severity, host }) =>
       (severity === "problem" && !isHalted) ||
-      (isSymptomCode(code) && looksWell(host) && kindOfSymptom({ code, evidence: "" }).stopsVotes),
+      (looksWell(host) &&
+        (isSymptomCode(code)
+          ? kindOfSymptom({ code, evidence: "" }).stopsVotes
+          : code.startsWith("host-"))),
   );
-  if (hidden === undefined) return {};
-  const text = `Height ${newest?.height} remains valid, and readers keep serving it. The findings below say what to do.`;
-  if (isHalted) return { title: "Yes, but no updates can be published.", text };
-  return hosts.every(({ state }) => state === "right")
-    ? { title: "Yes, but something needs attention.", text }
-    : { text };
+  const state = newest?.height
+    ? `Height ${newest.height} remains valid, and readers keep serving it.`
+    : "Nothing is published yet.";
+  const text = `${state} The findings below say what to do.`;
+  if (isHalted)
+    return { title: "Yes, but no updates can be published.", ...(isHidden && { text }) };
+  if (healthVerdict(findings) !== "healthy" && hosts.every((host) => host.state === "right"))
+    return { title: "Yes, but something needs attention.", text };
+  return isHidden ? { text } : {};
 }
 
 /** Whether enough writers are working to accept updates, and what to do about the others. */

@@ -19,8 +19,8 @@ const having = (code: string) => ({
   health: { ...health, symptoms: [{ code, evidence: "x\n  rm -rf" }] },
 });
 
-function assess(...changes: object[]) {
-  const writers = names.map((name, i) => {
+function observe(...changes: object[]) {
+  return names.map((name, i) => {
     const peers = names.filter((other) => other !== name);
     const sound = {
       moniker: name,
@@ -34,8 +34,18 @@ function assess(...changes: object[]) {
     };
     return observation(name, { ...sound, ...changes[i] }, 0);
   });
-  return assessHosts(network, { writers, others: [], height: 5 });
 }
+
+const assess = (...changes: object[]) =>
+  assessHosts(network, { writers: observe(...changes), others: [], height: 5 });
+
+test("a reader that names a writer's key is assessed all the same", () => {
+  const others = observe({ height: 4 }).slice(0, 1);
+  assert.equal(
+    assessHosts(network, { writers: observe(), others, height: 5 })[0]?.code,
+    "host-behind",
+  );
+});
 
 const faults = [
   ...[

@@ -76,16 +76,18 @@ const set =
     return undo;
   };
 /** Puts a proxy in front of w3, which fails for some paths. */
-const refuse = (paths: RegExp) => async (): Promise<Cure> => {
-  const listen = await unused();
-  const { http } = net.host("w3");
-  await net.host("w3").end();
-  const proxy = await serveAt(http, `http://${listen}`, paths);
-  const undo = await net.misconfigure("w3", "config.toml", (text) =>
-    text.replace(new URL(http).host, listen),
-  );
-  return () => proxy.close().then(undo);
-};
+const refuse =
+  (paths: RegExp, status = 502) =>
+  async (): Promise<Cure> => {
+    const listen = await unused();
+    const { http } = net.host("w3");
+    await net.host("w3").end();
+    const proxy = await serveAt(http, `http://${listen}`, paths, status);
+    const undo = await net.misconfigure("w3", "config.toml", (text) =>
+      text.replace(new URL(http).host, listen),
+    );
+    return () => proxy.close().then(undo);
+  };
 function makeReadOnly(name: string): () => void {
   execFileSync("mount", ["--bind", "-o", "ro", net.at(name), net.at(name)]);
   return () => execFileSync("umount", ["-l", net.at(name)]);
@@ -173,6 +175,13 @@ const faults: readonly Row[] = [
     },
   ],
   ["a proxy fails for content", "not-probed", /^w3 did not serve.*proxy/, false, refuse(/^\/@/)],
+  [
+    "a proxy alters content",
+    "response-invalid",
+    /^w3 served wrong bytes.*proxy/,
+    false,
+    refuse(/^\/@/, 200),
+  ],
   ["a proxy fails for a report", "not-probed", /^w3 did not report/, false, refuse(/\/waiting/)],
   [
     "a writer keeps an upload to itself",
@@ -448,11 +457,12 @@ async function serveAt(
   url: string,
   upstream: string,
   refused?: RegExp,
+  status = 502,
 ): Promise<{ close(): Promise<unknown> }> {
   const server = createServer((request, response) =>
     !refused?.test(request.url ?? "")
       ? passOn(request, response, upstream)
-      : response.writeHead(502).end(),
+      : response.writeHead(status).end("x"),
   );
   await once(server.listen(Number(new URL(url).port), "127.0.0.1"), "listening");
   return { close: () => new Promise((done) => server.close(done).closeAllConnections()) };

@@ -139,6 +139,7 @@ describe("smalti serve", () => {
   });
 
   test("--watch waits for an ignore file that is being written, although it is not published", async () => {
+    mkdirSync(local("d"), { recursive: true });
     const rules = openSync(local("d/.smaltiignore"), "w");
     appendFileSync(rules, ".smaltiignore\n");
     await put(local("d/private"), "private");

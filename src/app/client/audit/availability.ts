@@ -1,5 +1,7 @@
 import { randomInt } from "node:crypto";
-import { encodePath } from "../../../core/base/index.ts";
+import { encodePath, limits, toHex } from "../../../core/base/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
+import type { Leaf } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { getBytes, ServerError } from "../../shared/http/index.ts";
 import type { MirrorClient } from "../verify/index.ts";
@@ -10,14 +12,17 @@ import { sampleFiles } from "./sample-files.ts";
 export interface FileAvailability {
   /** Starts with the tree's name. */
   readonly path: string;
-  readonly size: number;
   readonly has: readonly string[];
   readonly lacks: readonly string[];
+  /** The servers that sent other bytes than the certified ones. */
+  readonly alters: readonly string[];
 }
 
 /** Directory nodes that the sample reads at each level. */
 const sampleWidth = 256;
-/** Timeout for fetching one byte, milliseconds. */
+/** Bytes that are verified from each server. Of further files, it only has to send one byte. */
+const verifiedBytesMax = 1024 * 1024;
+/** Timeout of a request without progress, milliseconds. */
 const timeoutMs = 5000;
 /** A server gets no more requests after so many have failed. */
 const failuresMax = 2;
@@ -25,8 +30,8 @@ const failuresMax = 2;
 const lossCodes: ReadonlySet<string> = new Set(["BLOB_MISSING", "BLOB_CORRUPT"]);
 
 /**
- * Samples files of a state at random, and requests one byte of each from every server. To respond, a server must read
- * and verify that part of its disk. Servers that do not respond are in neither list. Files that are or were taken down
+ * Samples files of a state at random, and requests a part of each from every server. To respond, a server must read
+ * and verify that part of its disk. Servers that do not respond are in no list. Files that are or were taken down
  * are left out.
  */
 export async function sampleAvailability(
@@ -34,40 +39,78 @@ export async function sampleAvailability(
   head: VerifiedHead,
   { servers, sample }: { readonly servers: readonly string[]; readonly sample: number },
 ): Promise<readonly FileAvailability[]> {
-  const files = new Map<string, number>();
+  const parts = new Map<string, Part>();
   const notices = await viewOfState(client, head).notices();
   const drawn = await sampleFiles(client, head.trees, { count: sample, width: sampleWidth });
-  for (const { path, file } of drawn.files)
-    if ((await notices.covering(path, file.digest)).length === 0) files.set(path, file.size);
+  let bytes = 0;
+  for (const { path, file } of drawn.files) {
+    if ((await notices.covering(path, file.digest)).length > 0) continue;
+    const part = bytes < verifiedBytesMax ? await verifiablePart(client, file) : anyByte(file);
+    parts.set(path, part);
+    bytes += part.length;
+  }
   const results = await Promise.all(
     servers.map(async (server) => {
-      const hasFile = new Map<string, boolean | undefined>();
+      const outcomes = new Map<string, Outcome | undefined>();
       let failures = 0;
-      for (const [path, size] of files) {
-        const name = encodePath(path);
-        hasFile.set(path, await hasByte(`${server}/@${head.height}/${name}`, size));
-        if (hasFile.get(path) === undefined && ++failures === failuresMax) break;
+      for (const [path, part] of parts) {
+        outcomes.set(
+          path,
+          await requestPart(`${server}/@${head.height}/${encodePath(path)}`, part),
+        );
+        if (outcomes.get(path) === undefined && ++failures === failuresMax) break;
       }
-      return [server, hasFile] as const;
+      return [server, outcomes] as const;
     }),
   );
-  const serversWhere = (path: string, expected: boolean): readonly string[] =>
-    results.flatMap(([server, hasFile]) => (hasFile.get(path) === expected ? [server] : []));
-  return [...files].map(([path, size]) => ({
+  const serversWhere = (path: string, expected: Outcome): readonly string[] =>
+    results.flatMap(([server, outcomes]) => (outcomes.get(path) === expected ? [server] : []));
+  return [...parts.keys()].map((path) => ({
     path,
-    size,
-    has: serversWhere(path, true),
-    lacks: serversWhere(path, false),
+    has: serversWhere(path, "has"),
+    lacks: serversWhere(path, "lacks"),
+    alters: serversWhere(path, "alters"),
   }));
 }
 
-async function hasByte(url: string, size: number): Promise<boolean | undefined> {
-  const offset = size === 0 ? 0 : randomInt(Math.min(size, 2 ** 47));
-  const headers: Record<string, string> = size === 0 ? {} : { range: `bytes=${offset}-${offset}` };
-  return getBytes(url, 1, { headers, timeoutMs }).then(
-    ({ length }) => length === Math.min(size, 1),
+type File = Extract<Leaf, { kind: "file" }>;
+type Outcome = "has" | "lacks" | "alters";
+
+/** A range of a file, with its SHA-256 if that is known. */
+interface Part {
+  readonly offset: number;
+  readonly length: number;
+  readonly digest?: string;
+}
+
+function anyByte({ size }: File): Part {
+  return { offset: randomInt(Math.min(size, 2 ** 47) || 1), length: Math.min(size, 1) };
+}
+
+/** The publisher may have stated no chunk list, or a false one. */
+async function verifiablePart(client: MirrorClient, file: File): Promise<Part> {
+  const { size, digest, chunks } = file;
+  if (size <= limits.blobChunkBytes) return { offset: 0, length: size, digest };
+  const list = chunks && (await client.chunkList({ ...file, chunks }).catch(() => undefined));
+  if (list === undefined) return anyByte(file);
+  const index = randomInt(list.length / 32);
+  const offset = index * limits.blobChunkBytes;
+  const length = Math.min(limits.blobChunkBytes, size - offset);
+  return { offset, length, digest: toHex(list.subarray(32 * index, 32 * index + 32)) };
+}
+
+function requestPart(url: string, { offset, length, digest }: Part): Promise<Outcome | undefined> {
+  const headers: Record<string, string> =
+    length === 0 ? {} : { range: `bytes=${offset}-${offset + length - 1}` };
+  // This allows for 16 kB/s.
+  const deadlineMs = 2 * timeoutMs + length / 16;
+  return getBytes(url, length + 1, { headers, timeoutMs, deadlineMs }).then(
+    (bytes) =>
+      bytes.length === length && (digest === undefined || sha256(bytes) === digest)
+        ? "has"
+        : "alters",
     // A busy or lagging server may still have the file.
     (error: unknown) =>
-      error instanceof ServerError && lossCodes.has(error.code) ? false : undefined,
+      error instanceof ServerError && lossCodes.has(error.code) ? "lacks" : undefined,
   );
 }

@@ -118,6 +118,16 @@ function sampleFindings(
   url: string,
   files: readonly FileAvailability[],
 ): readonly HealthFinding[] {
+  const altered = files.find(({ alters }) => alters.includes(url));
+  if (altered)
+    return [
+      conclusion(
+        "response-invalid",
+        `${name} served wrong bytes for ${altered.path}`,
+        "correct a proxy in front of that host, or run there: smalti fsck",
+        name,
+      ),
+    ];
   const lost = files.find(({ lacks }) => lacks.includes(url));
   if (lost)
     return [symptomFinding(name, { code: "content-damaged", evidence: `lacks ${lost.path}` })];

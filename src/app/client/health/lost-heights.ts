@@ -2,8 +2,9 @@ import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
 import { type EpochTrust, MirrorClient } from "../verify/index.ts";
 import { type ObservedHosts, observeHosts } from "./observe-hosts.ts";
 
-const highest = ({ writers }: ObservedHosts): number =>
-  Math.max(...writers.map(({ report }) => report?.height ?? 0));
+/** The highest height that more than f writers report. */
+const highest = ({ writers }: ObservedHosts, { network }: EpochTrust): number =>
+  writers.map(({ report }) => report?.height ?? 0).sort((a, b) => b - a)[network.faults.f] ?? 0;
 
 /** Finds certified heights that only readers have, as after a sole writer was restored from a backup. */
 export async function lostHeights(
@@ -12,7 +13,7 @@ export async function lostHeights(
 ): Promise<readonly HealthFinding[]> {
   const { group, quorum } = trust.network;
   const servers = hosts.others.flatMap(({ url, report }) =>
-    report?.group === group && report.height > highest(hosts) ? url : [],
+    report?.group === group && report.height > highest(hosts, trust) ? url : [],
   );
   if (servers.length === 0 || hosts.servers.length < quorum) return [];
   const { height } = await new MirrorClient({
@@ -21,7 +22,10 @@ export async function lostHeights(
     maxAgeS: Number.POSITIVE_INFINITY,
   }).newestHead();
   // It may have been published since the writers reported.
-  const reached = highest(await observeHosts(trust, { mode: "known", height, settleMs: 5000 }));
+  const reached = highest(
+    await observeHosts(trust, { mode: "known", height, settleMs: 5000 }),
+    trust,
+  );
   if (reached >= height) return [];
   return [
     conclusion(

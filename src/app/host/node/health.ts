@@ -68,11 +68,10 @@ export class HealthMonitor implements HealthSource {
       this.#hosts.get(),
       this.#state.get(),
     ]);
-    // A reader behind a firewall may reach only its sources.
+    // A reader behind a firewall may reach only its sources, and a writer may have links without HTTP.
     const isAboutWriters = ({ code }: HealthFinding): boolean =>
-      code === "publishing-halted" || code === "host-unreachable";
+      code === "publishing-halted" || (code === "host-unreachable" && !this.#epoch.writer);
     const isCutOff =
-      !this.#epoch.writer &&
       servers.length < this.#epoch.storage.newest.quorum &&
       findings.every(({ code }) => code !== "too-few-links" && code !== "ordering-stalled");
     return {
@@ -82,7 +81,7 @@ export class HealthMonitor implements HealthSource {
             conclusion(
               "not-probed",
               `this host reaches only ${servers.length} of the writers`,
-              "on a writer, run: smalti check",
+              "where all writers can be reached, run: smalti check",
             ),
           ]
         : findings,

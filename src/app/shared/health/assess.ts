@@ -24,14 +24,12 @@ export interface Observations {
 
 /** Derives the findings about a network's hosts. */
 export function assessHosts(network: Network, observed: Observations): readonly HealthFinding[] {
-  const isWriter = ({ report }: HostObservation): boolean =>
-    network.writers.some(({ nodeKey }) => nodeKey === report?.nodeKey);
   const members = observed.writers.map((one, i) => identify(one, network, network.writers[i]));
+  const writers = members.filter((one) => "report" in one);
   const all = [
     ...members,
-    ...observed.others.filter((one) => !isWriter(one)).map((one) => identify(one, network)),
+    ...observed.others.map((one) => withoutRepeats(identify(one, network), writers)),
   ];
-  const writers = members.filter((one) => "report" in one);
   const hosts = all.filter((one) => "report" in one);
   return bySeverity([
     ...quorumFindings(network, writers),
@@ -42,6 +40,20 @@ export function assessHosts(network: Network, observed: Observations): readonly 
     ...clockFindings(writers, hosts),
     ...versionFindings(network, writers, hosts),
   ]);
+}
+
+/** Another URL may lead to a writer. That is only its claim, so it is assessed all the same. */
+function withoutRepeats(
+  host: SeenHost | HealthFinding,
+  writers: readonly SeenHost[],
+): SeenHost | HealthFinding {
+  if (!("report" in host)) return host;
+  const known =
+    writers.find(({ report }) => report.nodeKey === host.report.nodeKey)?.symptoms ?? [];
+  return {
+    ...host,
+    symptoms: host.symptoms.filter(({ code }) => known.every((one) => one.code !== code)),
+  };
 }
 
 function identify(
