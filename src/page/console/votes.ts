@@ -12,6 +12,7 @@ import {
   decideFrom,
   encodeCommit,
   Graph,
+  isAbstention,
   refKey,
   type Vertex,
   verifySignedHeader,
@@ -107,7 +108,11 @@ async function recount(
   const claimed = commitsIn(commitHeaders);
   const span = (claimed.at(-1)?.leader.round ?? 0) - (claimed[0]?.leader.round ?? 0);
   if (span < 0 || span > spanMax) throw new ResponseError("commits", 422);
-  const { graph, voters } = await buildGraph(commitHeaders, dagConfig(trust, setting), trust);
+  const { graph, abstaining, voters } = await buildGraph(
+    commitHeaders,
+    dagConfig(trust, setting),
+    trust,
+  );
   const certified = claimed.slice(0, countCertified(claimed, voters, trust));
   // Without all blocks, the recount could differ even though every writer is honest.
   const hasAllBlocks = certified.every(({ blocks }) =>
@@ -119,13 +124,13 @@ async function recount(
   const { round = 1, author = Author(0) } = firstCommit?.leader ?? {};
   const n = setting.rule.n;
   const cursor = { round, rank: (((author - round) % n) + n) % n };
-  const decisions = decideFrom({ graph, ...setting }, cursor);
-  const committed = decisions.flatMap((decision) =>
-    decision.kind === "commit" ? [decision.block.key] : [],
-  );
   const keys = signed.map(({ leader }) => refKey(leader));
-  const decided = Math.min(committed.length, keys.length);
-  const different = keys.slice(0, decided).filter((key, i) => key !== committed[i]).length;
+  // Blocks abstain from protocol version 5 on, and only a host's word would tell the version.
+  const current = compare(decideFrom({ graph: abstaining, ...setting }, cursor), keys);
+  const earlier = compare(decideFrom({ graph, ...setting }, cursor), keys);
+  const isEarlier =
+    (earlier.different - current.different || current.decided - earlier.decided) < 0;
+  const { decisions, decided, different } = isEarlier ? earlier : current;
   const rounds: number[] = [];
   for (
     let current = Math.max(round, graph.highestRound - roundsMax + 1);
@@ -135,6 +140,17 @@ async function recount(
     rounds.push(current);
   const commits = new Map(certified.map((commit) => [refKey(commit.leader), commit]));
   return { setting, graph, rounds, decisions, commits, decided, different };
+}
+
+/** Compares decisions with the keys of the leaders that the writers committed. */
+function compare(
+  decisions: readonly Decision[],
+  keys: readonly string[],
+): Pick<Votes, "decisions" | "decided" | "different"> {
+  const committed = decisions.flatMap((one) => (one.kind === "commit" ? [one.block.key] : []));
+  const decided = Math.min(committed.length, keys.length);
+  const different = keys.slice(0, decided).filter((key, i) => key !== committed[i]).length;
+  return { decisions, decided, different };
 }
 
 function dagConfig({ network }: Trust, setting: DagSetting): DagConfig {
@@ -156,10 +172,12 @@ async function buildGraph(
   { verifier }: Trust,
 ): Promise<{
   readonly graph: Graph<Vertex>;
+  /** The same blocks, with their abstentions. */
+  readonly abstaining: Graph<Vertex>;
   /** Index and digest of a commit → the writers that voted for it. */
   readonly voters: ReadonlyMap<string, ReadonlySet<number>>;
 }> {
-  const graph = new Graph<Vertex>();
+  const [graph, abstaining] = [new Graph<Vertex>(), new Graph<Vertex>()];
   const voters = new Map<string, Set<number>>();
   const last = (commitsIn(commitHeaders).at(-1)?.leader.round ?? 0) + aheadMax;
   const seen = new Set<Digest>();
@@ -180,7 +198,9 @@ async function buildGraph(
       voters.set(key, (voters.get(key) ?? new Set<number>()).add(ref.author));
     }
     const { parents, tsMs } = header;
-    graph.add({ ref, key: refKey(ref), parents, votes: votesOf(ref, parents), tsMs });
+    const vertex = { ref, key: refKey(ref), parents, votes: votesOf(ref, parents), tsMs };
+    graph.add(vertex);
+    abstaining.add({ ...vertex, abstains: isAbstention(tsMs) });
   }
-  return { graph, voters };
+  return { graph, abstaining, voters };
 }

@@ -305,7 +305,7 @@ describe("the console, in a real browser", () => {
 
   test("it is small, its policy allows nothing unsafe, and it asks only hosts of the network", async () => {
     const page = await readFile(built);
-    assert.ok(brotliCompressSync(page).length <= 75_000);
+    assert.ok(brotliCompressSync(page).length <= 78_000);
     const [, policy = ""] =
       /Content-Security-Policy" content="([^"]+)"/.exec(page.toString()) ?? [];
     assert.match(policy, /^default-src 'none'; script-src 'sha256-/);
