@@ -188,6 +188,11 @@ const stories = {
     const create = ["snapshot", "create", "old", "--key", host.keys.publisher];
     await assert.rejects(host.remote(...create, "--height", "1"), /NOT_KEPT/);
     await host.remote(...create);
+    const large = join(host.data, "blobs", "large");
+    for (const name of await readdir(large))
+      if (name.length === 2) await rm(join(large, name), { recursive: true });
+    await assert.rejects(host.remote(...create.with(2, "lost")), /NOT_KEPT/);
+    await host.publish("t", present, "--checksum");
   },
   async fullDisk(host: SoleHost): Promise<void> {
     const makeRoom = fillDisk(host.data);

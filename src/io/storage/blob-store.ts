@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import type { Digest } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import {
@@ -95,6 +96,7 @@ export class FileBlobStore implements BlobStore {
       large: this.#large,
       suspects: this.suspects,
     }).run();
+    if (this.#large.volumes.hasChanged) await this.#relocatePacked();
     let unindexed: [Digest, BlobLocation][] = [];
     for await (const { position, type, bytes } of this.#packs.scan(from)) {
       if (type !== packedType) continue;
@@ -108,6 +110,20 @@ export class FileBlobStore implements BlobStore {
     // Writing the mark also records that the bucket was listed.
     if (unindexed.length > 0 || this.cold !== undefined)
       this.#index.set(unindexed, packEndMark(this.#packs));
+  }
+
+  /** The index may have the positions of another volume. Compaction would then take these records for garbage. */
+  async #relocatePacked(): Promise<void> {
+    let count = 0;
+    for await (const { position, type, bytes } of this.#packs.scan({ segment: 0, offset: 0 })) {
+      const digest = sha256(bytes);
+      const entry = type === packedType ? this.#index.lookup(digest) : undefined;
+      const location = { kind: "packed", position, size: bytes.length } as const;
+      if (entry?.location.kind !== "packed" || isDeepStrictEqual(entry.location, location))
+        continue;
+      this.#index.put(digest, { ...entry, location });
+      if (++count % reindexBatchSize === 0) await this.#state.flushed();
+    }
   }
 
   /** Expands all recipes (deltas) at the first start after they were turned off. */

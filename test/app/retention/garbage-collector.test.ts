@@ -227,3 +227,12 @@ test("a filter that has grown misses no mark, and invents few", () => {
   assert.ok(hashes.every((hash) => filter.has(hash)));
   assert.ok(others.filter((hash) => filter.has(hash)).length < 100);
 });
+
+test("a name counts before its height is served", async () => {
+  const host = new RetainingHost({ retain: { heights: "1" } });
+  for (const text of ["named", "dropped", "live"]) await host.publish("demo", { a: text });
+  await host.publish("snapshots", { old: "1\n" });
+  host.lag = 1;
+  await host.collector().run();
+  assert.deepEqual([host.has("named"), host.has("dropped")], [true, false]);
+});

@@ -233,3 +233,17 @@ test("an emptied directory does not pass for its volume", async (t) => {
   await rename(at("away"), at("large/.volume"));
   await store.remove([largeBlob.digest]);
 });
+
+test("packs that return supply what was repaired on their mount point", async (t) => {
+  const world = await openFilled(t);
+  const digest = digestOf(small);
+  await rename(world.at("packs"), world.at("away"));
+  await world.reopen();
+  await assert.rejects(world.store.read(digest));
+  await world.store.putSmall([{ digest, bytes: small }]);
+  await rm(world.at("packs"), { recursive: true });
+  await rename(world.at("away"), world.at("packs"));
+  await world.reopen();
+  await world.store.compact();
+  assert.deepEqual(await world.store.read(digest), small);
+});

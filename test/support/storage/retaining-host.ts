@@ -57,6 +57,8 @@ export class RetainingHost {
     signings: new Map(),
   };
   recoveredUntil = 0;
+  /** Executed heights that are not served yet. */
+  lag = 0;
   /** The result of fetching past directories. */
   past: PastOutcome = "complete";
   /** Directory nodes read through {@link archive}. */
@@ -117,7 +119,7 @@ export class RetainingHost {
 
   /** Returns the collector of a host that has just started. */
   collector(): GarbageCollector {
-    const { state, blobs, archive, executed, recoveredUntil } = this;
+    const { state, blobs, archive, executed, recoveredUntil, lag } = this;
     const defaults = { heights: "all", history: "all", daily: 0, monthly: 0, every_s: 3600 };
     const retain = { ...defaults, ...this.#options.retain } as Config["retain"];
     const options = { isNew: true, hasAdoptionQuota: false };
@@ -136,7 +138,7 @@ export class RetainingHost {
       archive,
       heads: {
         get servedHeight() {
-          return executed.height;
+          return executed.height - lag;
         },
       },
       content: {

@@ -168,7 +168,7 @@ export class GarbageCollector implements Service {
       );
     const timeOf = (height: number): number => archive.height(height)?.tsMs ?? 0;
     const at = (tsMs: number): number => heightAt(tsMs, newest, timeOf);
-    const named = await readNamedHeights(this.#deps, newest);
+    const named = await readNamedHeights(this.#deps, role.state.height);
     const signedMs = Math.max(heads.leaseS * 1000, role.state.tsMs);
     const timeline = { newest, newestMs: timeOf(newest), nowMs: this.#clock.now(signedMs), at };
     // A clock that lags keeps heights for longer, but does not bring back those that are dropped.

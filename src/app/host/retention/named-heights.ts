@@ -16,12 +16,12 @@ export interface NamedHeights {
   readonly blobs: readonly Digest[];
 }
 
-/** Reads the names at the height `newest`. Rejects if one cannot be read, because its height must be retained. */
+/** Reads the names at the newest executed height, which may not be served yet. Rejects if one cannot be read, because its height must be retained. */
 export async function readNamedHeights(
   { archive, fetcher, store }: NameSources,
-  newest: number,
+  executed: number,
 ): Promise<NamedHeights> {
-  const record = archive.height(newest);
+  const record = archive.height(lastStored(archive, executed));
   const tree = record && archive.entry(record, snapshotsTree, []);
   if (tree?.kind !== "directory") return { heights: [], blobs: [] };
   // Bound: one entry per name. Only publishers with a grant for this tree can add names.
@@ -31,6 +31,7 @@ export async function readNamedHeights(
       sizes.set(entry.digest, entry.size);
   // A host that mirrors only some trees does not replicate the names.
   const missing = new Map([...sizes].filter(([digest]) => !store.blobs.has(digest)));
+  for (const digest of missing.keys()) store.blobs.space.prioritise(digest);
   if (missing.size > 0 && (await fetcher.fetchAvailable(missing)) > 0)
     throw new CodedError(
       "INCOMPLETE",
@@ -44,4 +45,11 @@ export async function readNamedHeights(
     if (/^\d{1,15}$/.test(text)) heights.push(Number(text));
   }
   return { heights, blobs: [...sizes.keys()] };
+}
+
+/** A height is stored shortly after its execution. */
+function lastStored(archive: Archive, executed: number): number {
+  let height = executed;
+  while (height > 0 && archive.height(height) === undefined) height--;
+  return height;
 }
