@@ -19,7 +19,7 @@ import { printJson, printLine, printStderr, printTable } from "../lib/output.ts"
 import { parsePastedKey } from "../lib/public-key.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
 import { natural } from "../trees/reading.ts";
-import { loadNewestTrust, proposeWithKeys, publicKeyFlag } from "./change.ts";
+import { loadNewestTrust, loadTrustToShow, proposeWithKeys, publicKeyFlag } from "./change.ts";
 
 interface RightsOptions extends CommonOptions {
   readonly name: string;
@@ -83,7 +83,7 @@ export function publisherCommands(program: Command): void {
 }
 
 async function list(options: CommonOptions): Promise<void> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadTrustToShow(options);
   const policy = await fetchPolicy(options, trust);
   if (options.output === "json") return printJson(policy);
   printTable(

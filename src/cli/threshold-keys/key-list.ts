@@ -9,7 +9,7 @@ import { firstEpochOf } from "../../core/committee/index.ts";
 import { noRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
-import { loadNewestTrust } from "../members/change.ts";
+import { loadTrustToShow } from "../members/change.ts";
 import { patternJson, patternText } from "./key-rules.ts";
 import { warnOfWholeKeys } from "./sole-holder.ts";
 import { fetchKeyRows, fetchPolicyKeys } from "./threshold-keys.ts";
@@ -28,7 +28,7 @@ function stateText(findings: readonly Pick<SecretFinding, "kind">[]): string {
 
 /** `smalti key ls`. Also names the embargoes that a complaint about a key may have exposed. */
 export async function listKeys(options: CommonOptions): Promise<void> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadTrustToShow(options);
   const sources = { network: trust.network, servers: selectServers(options, trust) };
   const keys = await fetchPolicyKeys(options, trust);
   const rows = await fetchKeyRows(options, trust);

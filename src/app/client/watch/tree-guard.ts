@@ -2,7 +2,7 @@ import { mkdir, readFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { CodedError, type Digest, isDigest, shellQuote } from "../../../core/base/index.ts";
 import type { Entry, Leaf } from "../../../core/mirror/index.ts";
-import { sameLeaf, signingRules } from "../../../core/mirror/index.ts";
+import { isCovered, isSignatureOf, sameLeaf, signingRules } from "../../../core/mirror/index.ts";
 import { ignoreAbsent, replaceFile } from "../../../io/files/index.ts";
 import type { Comparison } from "../changes/index.ts";
 import { batchesOf } from "../local/index.ts";
@@ -13,9 +13,6 @@ import {
   type MirrorClient,
   NotKeptError,
 } from "../verify/index.ts";
-
-/** The files that the writers create or rewrite when they sign. */
-const signedName = /(^|\/)((In)?Release(\.gpg)?|.+\.(asc|sig|sshsig|minisig|narinfo|note))$/;
 
 interface GuardOptions {
   readonly tree: string;
@@ -84,11 +81,16 @@ export class TreeGuard {
     const rules = signingRules(
       (await certifiedPolicy(trust, client.servers)) ?? { publishers: [] },
     );
-    const isSigned = rules.some(({ rule }) => rule.tree === tree);
-    for (const batch of batchesOf(differences, 1024)) {
-      const applied = batch.filter(
-        ({ path, after }) => (deletes || after) && !(isSigned && signedName.test(path)),
+    // The writers create signatures, and rewrite these two kinds of file.
+    const isSigned = (path: string): boolean =>
+      rules.some(
+        ({ rule }) =>
+          rule.tree === tree &&
+          (isSignatureOf(rule, path) ||
+            (/(Release|\.narinfo)$/.test(path) && isCovered(rule, path))),
       );
+    for (const batch of batchesOf(differences, 1024)) {
+      const applied = batch.filter(({ path, after }) => (deletes || after) && !isSigned(path));
       // Without the old directories, any difference may be another's change.
       const old = await fetchDescents(
         client,

@@ -7,7 +7,7 @@ import { filesOpenForWriting } from "./open-files.ts";
 
 /** The names under which rsync, browsers, FTP servers, editors and others write a file before they rename it. */
 const temporaryName =
-  /\.(part|partial|filepart|crdownload|opdownload|aria2|tmp)$|^\..+\.(?![a-z]{6}|sha\d+)[A-Za-z0-9]{6}$|^\..+\.sw[a-p]$|^\.(~tmp~$|rsync-partial$|nfs[0-9a-f]{8}|fuse_hidden|goutputstream-|pureftpd-upload\.|in\..+\.$)/;
+  /\.(part|partial|filepart|crdownload|opdownload|aria2|tmp)$|^\..+\.(?!backup|config|sample|sha\d+)[A-Za-z0-9]{6}$|^\..+\.sw[a-p]$|^\.(~tmp~$|rsync-partial$|nfs[0-9a-f]{8}|fuse_hidden|goutputstream-|pureftpd-upload\.|in\..+\.$)/;
 /** Unfinished files that are tracked at once. */
 const trackedMax = 10_000;
 

@@ -180,7 +180,9 @@ export class MirrorClient extends ContentClient {
     const list = names.value;
     const entry = await this.#nodes.entry(head.trees, [tree, ...list]);
     if (entry === undefined)
-      throw new AbsentError(`${tree}/${path} does not exist at height ${head.height}`);
+      throw new AbsentError(
+        `${tree}/${path} does not exist at height ${head.height}${head.height === 0 ? ": nothing is published yet" : ""}`,
+      );
     return entry;
   }
 
