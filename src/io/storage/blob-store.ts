@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from "node:util";
 import type { Digest } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import {
@@ -23,6 +22,7 @@ import { largeName } from "./large-files.ts";
 import { LargeRecovery } from "./large-recovery.ts";
 import { PackCompaction } from "./pack-compaction.ts";
 import { RecentBlobs } from "./recent-blobs.ts";
+import { reconcilePacks } from "./reconcile-packs.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
@@ -96,7 +96,8 @@ export class FileBlobStore implements BlobStore {
       large: this.#large,
       suspects: this.suspects,
     }).run();
-    if (this.#large.volumes.hasChanged) await this.#relocatePacked();
+    if (this.#large.volumes.hasChanged)
+      await reconcilePacks({ state: this.#state, index: this.#index, packs: this.#packs });
     let unindexed: [Digest, BlobLocation][] = [];
     for await (const { position, type, bytes } of this.#packs.scan(from)) {
       if (type !== packedType) continue;
@@ -110,20 +111,6 @@ export class FileBlobStore implements BlobStore {
     // Writing the mark also records that the bucket was listed.
     if (unindexed.length > 0 || this.cold !== undefined)
       this.#index.set(unindexed, packEndMark(this.#packs));
-  }
-
-  /** The index may have the positions of another volume. Compaction would then take these records for garbage. */
-  async #relocatePacked(): Promise<void> {
-    let count = 0;
-    for await (const { position, type, bytes } of this.#packs.scan({ segment: 0, offset: 0 })) {
-      const digest = sha256(bytes);
-      const entry = type === packedType ? this.#index.lookup(digest) : undefined;
-      const location = { kind: "packed", position, size: bytes.length } as const;
-      if (entry?.location.kind !== "packed" || isDeepStrictEqual(entry.location, location))
-        continue;
-      this.#index.put(digest, { ...entry, location });
-      if (++count % reindexBatchSize === 0) await this.#state.flushed();
-    }
   }
 
   /** Expands all recipes (deltas) at the first start after they were turned off. */

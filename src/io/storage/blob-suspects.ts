@@ -9,6 +9,7 @@ import type { ColdFiles } from "./cold-files.ts";
 import type { LargeBlobs } from "./large-blobs.ts";
 import { indicatesDamage, largeName } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
+import { headBytes } from "./record-reader.ts";
 
 /** A failed check is repeated at the earliest after this multiple of its duration, if that took `cheapMs` or more. */
 const pause = { factor: 100, cheapMs: 20 };
@@ -59,7 +60,7 @@ export class FileBlobSuspects implements BlobSuspects {
       segments.add(segment);
       if (segment >= firstOpen) return true;
       sealed ??= packs.sealed();
-      return ((await sealed)[segment]?.bytes ?? Infinity) >= offset + location.size;
+      return ((await sealed)[segment]?.bytes ?? Infinity) >= offset + headBytes + location.size;
     };
     let count = 0;
     for (const digest of digests) {

@@ -30,35 +30,24 @@ export class BlobVolumes {
     this.#pinned = pinned;
   }
 
-  /** Reads the ids, or creates them. On a full disk that has to wait for a later start. */
+  /** Compares the ids with those that the index knows. */
   static async open(directory: string, state: StateStore): Promise<BlobVolumes> {
     const pinned = new Map<string, PinnedPath>();
     for (const path of parts.map((part) => join(directory, part))) {
       await mkdir(path, { recursive: true, mode: 0o700 });
       pinned.set(path, new PinnedPath(path));
     }
-    const ids: string[] = [];
-    try {
-      for (const path of parts.map((part) => join(directory, part, idName))) {
-        ids.push(
-          (await unlessAbsent(path, () => readFile(path, "utf8"))) ?? (await createId(path)),
-        );
-        // A directory may be emptied, and a new one may get the inode of the old one.
-        pinned.set(path, new PinnedPath(path));
-      }
-    } catch (error) {
-      if (!isOutOfSpace(error)) throw error;
-    }
+    const files = parts.map((part) => join(directory, part, idName));
     const before = state.get(idsKey);
-    const now = Buffer.from(ids.join());
-    if (ids.length === parts.length && (before === undefined || !now.equals(before))) {
-      state.write([[idsKey, now]], before === undefined ? [] : [[changedKey, new Uint8Array(1)]]);
-      await state.flushed();
-    }
+    if (before === undefined || !Buffer.from((await readIds(files)).join()).equals(before))
+      await renewIds(files, state);
+    // A directory may be emptied, and a new one may get the inode of the old one.
+    for (const path of files)
+      await unlessAbsent(path, async () => pinned.set(path, new PinnedPath(path)));
     return new BlobVolumes(state, pinned);
   }
 
-  /** Whether a volume was replaced, or has returned. It may have files that the index lacks, also erased ones. */
+  /** Whether a volume or the index was replaced, or has returned. There may be files that the index lacks, also erased ones. */
   get hasChanged(): boolean {
     return this.#state.get(changedKey) !== undefined;
   }
@@ -84,10 +73,23 @@ export class BlobVolumes {
   }
 }
 
-async function createId(path: string): Promise<string> {
-  const id = `${randomUUID()}\n`;
-  await replaceFile(path, id);
-  return id;
+async function readIds(files: readonly string[]): Promise<readonly (string | undefined)[]> {
+  const ids: (string | undefined)[] = [];
+  for (const path of files) ids.push(await unlessAbsent(path, () => readFile(path, "utf8")));
+  return ids;
+}
+
+/** Pairs the volumes with this index, so that any other index notices. On a full disk that has to wait for a later start. */
+async function renewIds(files: readonly string[], state: StateStore): Promise<void> {
+  if (state.get(idsKey) !== undefined) state.write([[changedKey, new Uint8Array(1)]]);
+  try {
+    for (const path of files) await replaceFile(path, `${randomUUID()}\n`);
+  } catch (error) {
+    if (isOutOfSpace(error)) return;
+    throw error;
+  }
+  state.write([[idsKey, Buffer.from((await readIds(files)).join())]]);
+  await state.flushed();
 }
 
 /** Removes the ids, for a release that does not know them. */

@@ -61,7 +61,9 @@ export async function openBlobStore(
     await large.journal.invalidate();
     await cold.recover();
   }
-  const durable = await preparePacks(join(directory, "packs"), indexed);
+  const durable = await preparePacks(join(directory, "packs"), indexed, {
+    isForeign: volumes.hasChanged,
+  });
   const packs = await openRecordLog({
     directory: join(directory, "packs"),
     durable,

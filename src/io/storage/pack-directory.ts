@@ -10,9 +10,14 @@ export const isSegmentName = (name: string): boolean => /^000[0-9a-f]{5}\.log$/.
 /**
  * Lets the packs open although some are missing or cut off: their blobs become suspects when they are read. No position
  * is used twice, so a pack can be put back later. `indexed` is the end of the packs according to the index. Returns
- * the position from which they may have blobs that it lacks.
+ * the position from which they may have blobs that it lacks. If the index `isForeign`, its end may lie inside a record, so a
+ * new pack begins.
  */
-export async function preparePacks(directory: string, indexed: Position): Promise<Position> {
+export async function preparePacks(
+  directory: string,
+  indexed: Position,
+  { isForeign }: { readonly isForeign: boolean },
+): Promise<Position> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const names = new Set(await readdir(directory));
   const last = segmentName(indexed.segment);
@@ -21,11 +26,12 @@ export async function preparePacks(directory: string, indexed: Position): Promis
   let newest = from.segment;
   for (const name of names)
     if (isSegmentName(name)) newest = Math.max(newest, Number.parseInt(name, 16));
+  if (isForeign) newest++;
   const missing = Array.from({ length: newest + 1 }, (_, i) => segmentName(i)).filter(
     (name) => !names.has(name),
   );
   for (const name of missing)
     await writeFile(join(directory, name), "", { flag: "a", mode: 0o600 });
   if (missing.length > 0) await syncDirectory(directory);
-  return from;
+  return isForeign ? { segment: newest, offset: 0 } : from;
 }

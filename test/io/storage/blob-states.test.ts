@@ -247,3 +247,16 @@ test("packs that return supply what was repaired on their mount point", async (t
   await world.store.compact();
   assert.deepEqual(await world.store.read(digest), small);
 });
+
+test("an index that returns finds the records that another one has adopted meanwhile", async (t) => {
+  const world = await openFilled(t);
+  await world.store.remove([digestOf(small)]);
+  await world.store.close();
+  const state = await openStateStore(world.at("../rebuilt"));
+  const rebuilt = await openBlobStore(world.at(""), state);
+  assert.ok(rebuilt.has(digestOf(small)));
+  await rebuilt.close();
+  await state.close();
+  world.store = await world.open();
+  assert.deepEqual(await world.store.read(digestOf(small)), small);
+});
