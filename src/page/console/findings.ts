@@ -53,14 +53,13 @@ async function agreedFindings(
     ),
   );
   const valid = lists.filter((list) => list !== undefined);
-  if (valid.length <= f)
-    return [
-      conclusion(
-        "not-probed",
-        "too few writers reported on keys and pending updates",
-        "run: smalti check",
-      ),
-    ];
+  // Of 2f + 1 lists, enough are honest to confirm a finding. Theirs may differ in age, so a single report is a doubt.
+  const unknown = (why: string): HealthFinding =>
+    conclusion("not-probed", why, "run: smalti check");
+  const missing =
+    valid.length <= 2 * f || valid.length < lists.length
+      ? [unknown("not all writers reported on keys and pending updates")]
+      : [];
   const keyed = valid.map(
     (rows) =>
       new Map(
@@ -73,15 +72,18 @@ async function agreedFindings(
     ([key]) => keyed.filter((rows) => rows.has(key)).length > f,
   );
   const codes = valid.flatMap((rows) => [...new Set(rows.map((row) => textIn(row, "code") ?? ""))]);
-  return [...new Set(codes)].filter(isConclusionCode).flatMap((code) => {
+  const found = [...new Set(codes)].filter(isConclusionCode).flatMap((code) => {
     const worded = agreed.flatMap(([, [other, why = "", next = ""]]) =>
       other === code ? conclusion(code, why, next) : [],
     );
-    if (worded.length > 0 || codes.filter((other) => other === code).length <= f) return worded;
+    if (worded.length > 0) return worded;
+    if (codes.filter((other) => other === code).length <= f)
+      return unknown(`a writer reports ${code}, and too few others confirm it`);
     return conclusion(
       code,
       "several writers report this, with different details",
       "run: smalti check",
     );
   });
+  return [...missing, ...found];
 }

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { DueGroups } from "../../../src/app/host/signing/due-groups.ts";
+import { RenewalSchedule } from "../../../src/app/host/signing/renewal-schedule.ts";
 import { Renewals } from "../../../src/app/host/signing/renewals.ts";
 import { StaleTrees } from "../../../src/app/host/signing/stale-trees.ts";
 import {
@@ -228,7 +229,7 @@ test("files of different keys share no update, even if their paths fall into one
 test("a tree is scanned again on the day after it changed, and only then", () => {
   const before = new Before();
   const stale = new StaleTrees(before.replica as never);
-  const take = (day: number): readonly string[] => [...stale.take(["files"], day)];
+  const take = (day: number): readonly string[] => [...stale.take(["files"], day).keys()];
   assert.deepEqual([take(0), take(1)], [[], []]);
   before.publish(before.change("a", "a"));
   assert.deepEqual([take(1), take(2), take(2), take(3)], [[], ["files"], [], []]);
@@ -424,4 +425,16 @@ test("the writers sign no update that execution would refuse as malformed", asyn
   const changes = [{ path: "a/../b", leaf: undefined, expect: "anything" }];
   const publication = { tree: "files", baseHeight: 0, signed: { changes, blobs: [] } };
   await assert.rejects(publisher.publish(publication as never), { code: "UNSIGNABLE" });
+});
+
+test("a tree is unchecked during its first scan, and from a timeout until the next", async () => {
+  const schedule = new RenewalSchedule({ nowMs: 0 });
+  for (const inputs of ["first", "next"]) {
+    schedule.poll({ inputs, day: 0, trees: undefined }, async () => true);
+    assert.equal(schedule.isUnchecked, true);
+    await new Promise(setImmediate);
+    assert.equal(schedule.isUnchecked, false);
+    schedule.markTimedOut();
+    assert.equal(schedule.isUnchecked, true);
+  }
 });

@@ -31,6 +31,7 @@ const transientCodes: readonly FindingCode[] = [
   "registers-missing",
   "content-damaged",
   "store-incomplete",
+  "signatures-unchecked",
 ];
 
 /** Whom to ask besides the writers, and how. */

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf } from "../../../core/base/index.ts";
+import type { EmbargoHealth } from "../../shared/api/index.ts";
 import type { ConclusionCode, HealthFinding } from "../../shared/health/index.ts";
 import { conclusion } from "../../shared/health/index.ts";
 import type { EpochTrust } from "../verify/index.ts";
@@ -8,6 +9,7 @@ import { offenceFindings } from "./offence-findings.ts";
 import type { SecretFinding } from "./secret-findings.ts";
 import { clashingKeys, embargoText, isNote, secretFindings } from "./secret-findings.ts";
 import type { ReportSources } from "./secret-reports.ts";
+import { fetchEmbargoReports, isConfirmed } from "./secret-reports.ts";
 import { skipFindings } from "./skip-findings.ts";
 import { unsignedFiles } from "./unsigned-files.ts";
 import type { PendingReports } from "./waiting.ts";
@@ -106,6 +108,7 @@ export async function stateFindings(
         ...coded("execution-skipped-earlier", notes),
       ]),
     ),
+    probed("ended embargoes", overdueEmbargoes(sources)),
     probed("pending updates", fetchStableReports(trust).then(ofUpdates)),
   ]);
   return all.flat();
@@ -146,6 +149,20 @@ function slowUpdates(waiting: PendingReports): readonly Reason[] {
       next: `wait if it is large; otherwise publish it again through another writer, or see: smalti why ${id.slice(0, 16)}`,
     };
   });
+}
+
+async function overdueEmbargoes(sources: ReportSources): Promise<readonly HealthFinding[]> {
+  const isOverdue = ({ phase, untilMs = 0 }: EmbargoHealth): boolean =>
+    phase === "due" && untilMs + slowMs < Date.now();
+  return (await fetchEmbargoReports(sources))
+    .filter((reports) => isConfirmed(reports, isOverdue))
+    .map(({ rows: [row] }) =>
+      conclusion(
+        "update-slow",
+        `${embargoText(row)} has ended, and is still encrypted`,
+        `see: smalti why ${row.id.slice(0, 16)}`,
+      ),
+    );
 }
 
 /** Finds the pending updates that cannot complete, according to the writers' reports. */

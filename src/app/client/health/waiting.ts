@@ -8,6 +8,7 @@ import {
   type UnsignedReport,
   waitingEndpoint,
 } from "../../shared/api/index.ts";
+import { oneLine } from "../../shared/health/index.ts";
 import { type EpochTrust, requestAny } from "../verify/index.ts";
 import { collectUntilStable } from "./collect-until-stable.ts";
 import { embargoRemedy } from "./secret-findings.ts";
@@ -189,15 +190,19 @@ export async function fetchStableReports(trust: EpochTrust): Promise<PendingRepo
   return { ...waiting, unusableKeys: await unusableKeys(rules, trust, servers) };
 }
 
-function waitsKey({ writers }: Pick<PendingReports, "writers">): string {
+/** It covers only confirmed updates, so that no writer can invent a change. */
+function waitsKey({ writers, updates }: Pick<PendingReports, "writers" | "updates">): string {
+  const confirmed = new Set(updates.map(({ id }) => id));
   const all = [...writers].map(([name, report]) => [
     name,
-    report?.updates.map(({ id, heldBy, missingApprovals, lacks }) => [
-      id,
-      heldBy,
-      missingApprovals,
-      lacks?.digest,
-    ]),
+    report?.updates
+      .filter(({ id }) => confirmed.has(id))
+      .map(({ id, heldBy, missingApprovals, lacks }) => [
+        id,
+        heldBy,
+        missingApprovals,
+        lacks?.digest,
+      ]),
   ]);
   return JSON.stringify(all);
 }
@@ -269,7 +274,10 @@ export function explainUpdate(update: ReportedUpdate, waiting: PendingReports): 
       ? "accepted"
       : `released by embargo ${update.embargo.slice(0, 16)}`;
   const what = `update ${id.slice(0, 16)} of ${tree} by ${publisher.slice(0, 16)} is ${origin}`;
-  return { what, reasons };
+  return {
+    what,
+    reasons: reasons.map((reason) => ({ ...reason, why: oneLine(reason.why, 1000) })),
+  };
 }
 
 /** Whether an update needs manual action to be published. With a signing timeout, it is published eventually. */

@@ -229,7 +229,7 @@ const embargoFeature: Feature<{ readonly shares: ShareService; readonly keeper: 
   routes: (server, current) => shareRoutes(server, () => current().shares),
 };
 
-const signingFeature: Feature<{
+export const signingFeature: Feature<{
   readonly keys: ThresholdKeyService;
   readonly signer: ThresholdSigner;
 }> = {

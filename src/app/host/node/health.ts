@@ -15,7 +15,7 @@ import { hostStatus } from "./status.ts";
 import { progressSymptoms, upkeepSymptoms } from "./symptoms.ts";
 
 /** How long a host reuses what it has found out, milliseconds. */
-const validMs = { hosts: 5000, state: 30_000, store: 1000 };
+const validMs = { hosts: 5000, state: 10_000, store: 1000 };
 
 /** The health of a host in one epoch, and its view of the network. It does nothing until it is asked. */
 export class HealthMonitor implements HealthSource {

@@ -5,7 +5,7 @@ import type { Symptom } from "../../shared/health/index.ts";
 import type { DiskUse } from "../monitor/index.ts";
 import { backupSymptoms } from "../monitor/index.ts";
 import type { FeatureLookup } from "./feature.ts";
-import { epochsFeature, logWitnessFeature } from "./features.ts";
+import { epochsFeature, logWitnessFeature, signingFeature } from "./features.ts";
 import type { EpochContext } from "./roles/roles.ts";
 import type { Writer } from "./roles/writer.ts";
 
@@ -87,6 +87,12 @@ export async function upkeepSymptoms(
   ];
   if (use(epochsFeature).snapshots.isMissing)
     symptoms.push({ code: "snapshot-missing", evidence: "has no snapshot of this epoch's state" });
+  const unchecked = use(signingFeature).signer.uncheckedTrees.join(", ");
+  if (unchecked !== "")
+    symptoms.push({
+      code: "signatures-unchecked",
+      evidence: `files may still lack signatures in ${unchecked}`,
+    });
   const { leaseS } = storage.heads;
   const ageS = Math.round(Date.now() / 1000 - leaseS);
   if (

@@ -37,8 +37,11 @@ export async function updateFindings(
     host.metrics.finding.set({ code, severity }, 1);
 }
 
+/** The findings report a disk that cannot be measured, and the scrape must deliver them. */
+const unmeasured = { bavail: Number.NaN, blocks: Number.NaN, bsize: 1 };
+
 export async function updateDiskMetrics({ host: { metrics, home } }: Epoch): Promise<void> {
-  const { bavail, blocks, bsize } = await statfs(home.dataDirectory);
+  const { bavail, blocks, bsize } = await statfs(home.dataDirectory).catch(() => unmeasured);
   metrics.diskFree.set(bavail * bsize);
   metrics.diskSize.set(blocks * bsize);
 }

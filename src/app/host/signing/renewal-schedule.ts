@@ -59,6 +59,10 @@ export class RenewalSchedule {
   #examinedTrees: string | undefined;
   /** Whether the tree has changed since the last attempt began, in a way that calls for another. */
   #isStale = false;
+  /** Whether an update has been published without its signatures since the last attempt began. */
+  #hasTimedOut = false;
+  /** Whether the last attempt had a reason to expect unsigned files, and has not dealt with them all. */
+  #isInDoubt = false;
 
   constructor(clock: { readonly nowMs: number }) {
     this.#clock = clock;
@@ -67,6 +71,15 @@ export class RenewalSchedule {
   /** The first obstacle that needs an operator's attention. */
   get obstacle(): Obstacle | undefined {
     return this.#obstacles.find(({ kind, isCurrent }) => kind !== "intended" && isCurrent());
+  }
+
+  /** Whether files may lack signatures without an {@link obstacle} that says so. */
+  get isUnchecked(): boolean {
+    return (this.#hasTimedOut || this.#isInDoubt) && this.obstacle === undefined;
+  }
+
+  markTimedOut(): void {
+    this.#hasTimedOut = true;
   }
 
   markStale(): void {
@@ -86,7 +99,8 @@ export class RenewalSchedule {
     this.#retryIfUnblocked(now.trees);
     if (!isNew && performance.now() < this.#retryAtMs) return;
     if (isNew) this.#failures = 0;
-    this.#isStale = false;
+    this.#isInDoubt ||= isNew || this.#hasTimedOut;
+    [this.#isStale, this.#hasTimedOut] = [false, false];
     const attempt: Attempt = new Attempt(now.day, () => this.#running !== attempt);
     [this.#inputs, this.#running, this.#retryAtMs] = [
       now.inputs,
@@ -119,7 +133,8 @@ export class RenewalSchedule {
       this.#failures > 0 || this.#obstacles.some(({ kind }) => kind === "transient");
     this.#obstacles = hasFailedBefore ? [...obstacles] : lasting;
     [this.#running, this.#examinedTrees] = [undefined, undefined];
-    if (!isComplete || lasting.length < obstacles.length) return this.#retryAfter(this.#failures++);
+    this.#isInDoubt = !isComplete || lasting.length < obstacles.length;
+    if (this.#isInDoubt) return this.#retryAfter(this.#failures++);
     this.#failures = 0;
     // Updates that were signed under the previous rules may have been published meanwhile.
     if (isNew) this.#retryAtMs = performance.now() + retryMs;

@@ -111,7 +111,11 @@ export class Renewals {
       if (names.has(name)) continue;
       names.add(name);
       // Earlier releases would not join in a further scan.
-      const now = { day, isStale: isPerKey && stale.has(tree) };
+      const now = {
+        day,
+        isStale: isPerKey && stale.has(tree),
+        hasTimedOut: stale.get(tree) === "timed-out",
+      };
       this.#pollJob(
         name,
         { tree, key: isPerKey ? key : undefined, rules: this.#rulesOf(tree) },
@@ -125,13 +129,18 @@ export class Renewals {
   #pollJob(
     name: string,
     job: Job,
-    { day, isStale }: { readonly day: number; readonly isStale: boolean },
+    {
+      day,
+      isStale,
+      hasTimedOut,
+    }: { readonly day: number; readonly isStale: boolean; readonly hasTimedOut: boolean },
   ): void {
     const inputs = job.rules.map(({ key, rule }) =>
       [key, writeRule(rule), ...(isDaily(rule) ? [day] : [])].join(" "),
     );
     const schedule = this.#jobs.get(name)?.schedule ?? new RenewalSchedule(this.#signing);
     this.#jobs.set(name, { tree: job.tree, schedule });
+    if (hasTimedOut) schedule.markTimedOut();
     if (isStale) schedule.markStale();
     const now = { inputs: inputs.join("\n"), day, trees: this.#deps.role.state.trees };
     schedule.poll(now, (attempt) => this.#run(job, attempt));
@@ -142,6 +151,17 @@ export class Renewals {
     return [...this.#jobs.values()].flatMap(({ tree, schedule: { obstacle } }) =>
       obstacle === undefined ? [] : [{ tree, path: obstacle.path, reason: obstacle.reason }],
     );
+  }
+
+  /** The trees that may have unsigned files besides those. */
+  get unchecked(): readonly string[] {
+    return [
+      ...new Set(
+        [...this.#jobs.values()].flatMap(({ tree, schedule }) =>
+          schedule.isUnchecked ? tree : [],
+        ),
+      ),
+    ];
   }
 
   async #run(job: Job, attempt: Attempt): Promise<boolean> {

@@ -19,8 +19,11 @@ export class StaleTrees {
   }
 
   /** Returns the trees in which an update has timed out since the last call, and once a day those that changed. */
-  take(trees: readonly string[], day: number): ReadonlySet<string> {
-    return new Set([...this.#timedOut(), ...this.#changed(trees, day)]);
+  take(trees: readonly string[], day: number): ReadonlyMap<string, "changed" | "timed-out"> {
+    const stale = new Map<string, "changed" | "timed-out">();
+    for (const tree of this.#changed(trees, day)) stale.set(tree, "changed");
+    for (const tree of this.#timedOut()) stale.set(tree, "timed-out");
+    return stale;
   }
 
   *#timedOut(): Generator<string> {

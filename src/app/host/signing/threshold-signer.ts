@@ -97,6 +97,11 @@ export class ThresholdSigner implements Service, Signing {
     return this.#renewals.unsigned;
   }
 
+  /** The trees whose signatures this host has yet to check or complete. */
+  get uncheckedTrees(): readonly string[] {
+    return this.#renewals.unchecked;
+  }
+
   /** Whether a blob belongs to an update that is being signed. Garbage collection must keep it. */
   reserves(digest: Digest): boolean {
     return this.#publisher.reserves(digest);

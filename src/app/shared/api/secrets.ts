@@ -80,6 +80,7 @@ const embargoHealthSchema = () =>
     id: v.custom<string>(isDigest),
     tree: field.treeName(),
     phase: v.string(),
+    untilMs: v.optional(v.number()),
     needs: field.natural(),
     mayAppear: v.boolean(),
     missingApprovals: v.optional(field.natural()),

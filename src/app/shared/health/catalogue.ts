@@ -104,6 +104,7 @@ const symptomKinds = {
   "witness-failing": {
     cure: "start the witness, or correct its clock, or its line in the file of [log_witnesses] policy",
   },
+  "signatures-unchecked": { severity: "unknown", cure: "check again in two minutes" },
   "backup-outdated": { cure: backUp },
   "backup-unknown": { severity: "note", cure: backUp },
 } as const satisfies Record<string, SymptomKind>;

@@ -11,12 +11,15 @@ export interface HostHealth {
   readonly unreachable: readonly string[];
 }
 
+/** A host's text ends up in a report, beside commands, and must not add lines to it. */
+export const oneLine = (text: string, length: number): string =>
+  text.slice(0, length).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, " ");
+
 function reportSchema() {
-  // It ends up in one line of a report, beside commands.
   const line = (length: number) =>
     v.pipe(
       v.string(),
-      v.transform((text) => text.slice(0, length).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, " ")),
+      v.transform((text) => oneLine(text, length)),
     );
   const names = v.pipe(v.array(v.string()), v.maxLength(limits.committeeWritersMax));
   const natural = v.pipe(v.number(), v.safeInteger(), v.minValue(0));

@@ -24,4 +24,4 @@ export {
   symptomFinding,
 } from "./catalogue.ts";
 export type { HostHealth, HostObservation } from "./host-report.ts";
-export { observation } from "./host-report.ts";
+export { observation, oneLine } from "./host-report.ts";

@@ -58,7 +58,7 @@ export function directoryPage(page: ListedDirectory): string {
   const { names, moniker, entries, changedMs = () => undefined } = page;
   const rootHref = names.length === 0 ? "./" : "../".repeat(names.length);
   const isRoot = names.length === 0 || (names.length === 1 && names[0]?.startsWith("@") === true);
-  const path = names.filter((name) => !name.startsWith("@")).join("/");
+  const path = names.filter((name, i) => i > 0 || !name.startsWith("@")).join("/");
   const listCommand =
     page.link === undefined
       ? ""
@@ -118,7 +118,7 @@ function footer(page: ListedDirectory, rootHref: string): string {
       ? ""
       : ` <a rel="next" href="?${searchQuery}after=${encodeURIComponent(more)}">Next page, after ${escapeHtml(more)}</a>.`;
   const rest = names
-    .filter((name) => !name.startsWith("@"))
+    .filter((name, i) => i > 0 || !name.startsWith("@"))
     .map((name) => `${encodeURIComponent(name)}/`);
   const previousLink =
     height < 2
