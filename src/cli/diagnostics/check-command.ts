@@ -91,7 +91,7 @@ function printReport(
   for (const finding of findings) printLine(findingText(finding));
   printLine(
     pc.dim(
-      "not checked: uploads through a proxy, backups on other machines, unlisted readers, and the content of readers (see: smalti audit)",
+      "not checked: uploads through a proxy, backups on other machines, unlisted readers, and the content of readers (see: smalti audit URL)",
     ),
   );
 }

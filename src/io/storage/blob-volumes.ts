@@ -93,7 +93,9 @@ async function renewIds(files: readonly string[], state: StateStore): Promise<vo
 }
 
 /** Removes the ids, for a release that does not know them. */
-export async function removeVolumeIds(directory: string): Promise<void> {
+export async function removeVolumeIds(directory: string, state: StateStore): Promise<void> {
+  state.write([[idsKey, undefined]]);
+  await state.flushed();
   for (const part of parts.toReversed()) await rm(join(directory, part, idName), { force: true });
 }
 

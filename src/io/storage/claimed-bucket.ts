@@ -83,6 +83,11 @@ export class ClaimedBucket implements Bucket {
     await this.#bucket.remove(ownerName).catch(() => undefined);
   }
 
+  /** Throws BucketError if it is the wrong bucket or prefix. */
+  async verifyOwner(): Promise<void> {
+    await this.#checkOwner();
+  }
+
   /** Whether this host has claimed the bucket. Throws BucketError if it is the wrong bucket or prefix. */
   #checkOwner(): Promise<boolean> {
     this.#checking ??= this.#checkOwnerNow().finally(() => {

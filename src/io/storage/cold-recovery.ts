@@ -2,16 +2,20 @@ import { type FileHandle, open, readdir, rename } from "node:fs/promises";
 import { syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
+import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { extendFile, restoreUnitBytes } from "./cold-cache.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
 import { isPackName } from "./pack-salvage.ts";
 
 /**
- * Restores what the index knew about the bucket, after the index was lost. Downloads all packs, from which the index
+ * Restores what the index knew about the bucket, after the index was lost or outdated. Downloads all packs, from which the index
  * of small blobs is rebuilt. Large files that the disk lost too become holes. Throws BucketError.
  */
 export async function recoverFromBucket(directory: string, deps: RecoveryDeps): Promise<void> {
+  // The old entries still tell a wrong bucket from an empty one.
+  await deps.bucket.verifyOwner();
+  for (const [name] of deps.index.entries()) deps.index.set(name, undefined);
   const packs = new Map<string, number>();
   for await (const { name, bytes } of deps.bucket.list()) {
     if (!isBlobObjectName(name)) continue;
@@ -23,7 +27,7 @@ export async function recoverFromBucket(directory: string, deps: RecoveryDeps): 
 }
 
 interface RecoveryDeps {
-  readonly bucket: Bucket;
+  readonly bucket: ClaimedBucket;
   readonly index: ColdIndex;
 }
 

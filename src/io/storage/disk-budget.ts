@@ -114,7 +114,7 @@ export class DiskBudget implements BlobSpace {
       if (
         syscall &&
         syscall !== "connect" &&
-        /^E(IO|ROFS|ACCES|PERM|DQUOT|FBIG|[MN]FILE|STALE|NOTDIR|XDEV)$/.test(code)
+        /^(EIO|EROFS|EACCES|EPERM|EDQUOT|EFBIG|E[MN]FILE|ESTALE|ENOTDIR|EXDEV)$/.test(code)
       )
         this.#failure = { code, atMs: performance.now() };
       throw error;

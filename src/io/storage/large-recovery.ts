@@ -43,7 +43,7 @@ export class LargeRecovery {
       await this.#suspects.recheck(digest).catch(() => undefined);
     }
     // What an older index had removed may have been stored again. A collection decides anew.
-    const isOlder = await journal.isIndexOlder();
+    const isOlder = this.#large.volumes.hasChanged || (await journal.isIndexOlder());
     for (const page of isOlder ? [] : this.#index.removed()) await this.#finishRemovals(page);
     const hasListed = !(await journal.isComplete()) && (await this.#checkAll());
     for (const page of isOlder ? this.#index.removed() : []) this.#index.clearRemoved(page);

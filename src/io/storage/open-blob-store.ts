@@ -41,8 +41,10 @@ export async function openBlobStore(
           segment: readBigEndian(mark.subarray(0, 4)),
           offset: readBigEndian(mark.subarray(4, 10)),
         };
-  if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
   const volumes = await BlobVolumes.open(directory, index);
+  // An index that did not last run with these volumes knows no more about them than a new one.
+  const isLost = mark === undefined || volumes.hasChanged;
+  if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost });
   const claimedBucket =
     bucket && new ClaimedBucket(bucket, { directory, owner, uploaded: new ColdIndex(index) });
   const cold =
@@ -56,7 +58,7 @@ export async function openBlobStore(
     });
   const large = await openLargeBlobs(directory, { state: index, cold, volumes });
   if (volumes.hasChanged) await large.journal.invalidate();
-  if (mark === undefined && cold !== undefined) {
+  if (isLost && cold !== undefined) {
     coldOptions.onRecovery?.();
     await large.journal.invalidate();
     await cold.recover();
@@ -95,6 +97,6 @@ export async function flattenBlobStore(directory: string, index: StateStore): Pr
   index.write([[expandedKey, undefined]]);
   await index.flushed();
   await new LargeJournal(directory, index).remove();
-  await removeVolumeIds(directory);
+  await removeVolumeIds(directory, index);
   await new LargeDirectory(directory).flatten();
 }

@@ -14,6 +14,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { BlobIndex } from "../../../src/io/storage/blob-index.ts";
 import {
   type BlobStoreOptions,
   openBlobStore,
@@ -34,6 +35,7 @@ async function openFilled(t: TestContext) {
     store: await open(),
     at: (path: string): string => join(directory, "blobs", path),
     open,
+    state,
     reopen: async (): Promise<void> => {
       await world.store.close();
       world.store = await open();
@@ -251,6 +253,8 @@ test("packs that return supply what was repaired on their mount point", async (t
 test("an index that returns finds the records that another one has adopted meanwhile", async (t) => {
   const world = await openFilled(t);
   await world.store.remove([digestOf(small)]);
+  // As if a crash had interrupted this removal.
+  new BlobIndex(world.state).remove([largeBlob.digest]);
   await world.store.close();
   const state = await openStateStore(world.at("../rebuilt"));
   const rebuilt = await openBlobStore(world.at(""), state);
@@ -259,4 +263,5 @@ test("an index that returns finds the records that another one has adopted meanw
   await state.close();
   world.store = await world.open();
   assert.deepEqual(await world.store.read(digestOf(small)), small);
+  assert.ok(large.equals(await world.store.read(largeBlob.digest)));
 });

@@ -31,13 +31,17 @@ describe("the first words that somebody types", () => {
     });
 
   test("the help lists commands under headings, the everyday ones first", async () => {
-    const { code, stdout } = await smalti(["--help"]);
+    const { code, stdout } = await smalti(["help", "all"]);
     assert.equal(code, 0);
     const headings = stdout.match(/^[A-Z].*:$/gm);
     assert.deepEqual(headings?.slice(0, 3), ["Everyday commands:", "Trees:", "Hosts:"]);
     assert.match(stdout, /^Hosts:\n {2}demo .*/m);
     const plain = await smalti([]);
-    assert.deepEqual([plain.code, plain.stderr], [2, stdout], "without a verb, the help too");
+    assert.deepEqual(
+      [plain.code, plain.stderr],
+      [2, (await smalti(["--help"])).stdout],
+      "without a verb, the help too",
+    );
   });
 
   test("the help of a verb has its options, however it is asked for", async () => {
