@@ -1,16 +1,17 @@
 import { type FileHandle, open, readdir, rename } from "node:fs/promises";
 import { syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
-import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
+import { isBlobObjectName, packedType, packName, packNumber } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { extendFile, restoreUnitBytes } from "./cold-cache.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
-import { isPackName } from "./pack-salvage.ts";
+import { isPackName, objectReader } from "./pack-salvage.ts";
+import { packedRecords, scanPack } from "./packed-records.ts";
 
 /**
- * Restores what the index knew about the bucket, after the index was lost or outdated. Downloads all packs, from which the index
- * of small blobs is rebuilt. Large files that the disk lost too become holes. Throws BucketError.
+ * Restores what the index knew about the bucket, after the index was lost or outdated. Files that the disk lacks become
+ * holes. Throws BucketError.
  */
 export async function recoverFromBucket(directory: string, deps: RecoveryDeps): Promise<void> {
   // The old entries still tell a wrong bucket from an empty one.
@@ -45,9 +46,11 @@ async function recoverPacks(
     .map((name) => `packs/${name}`)
     .filter(isBlobObjectName);
   let highest = highestNumber([...packs.keys(), ...local]);
+  // The next blob may be written to the last pack, which will then be uploaded again.
+  const last = packName(highestNumber(packs.keys()));
   for (const [name, bytes] of packs) {
     // After a backup was restored, the disk and the bucket may have different packs of one name. Both are kept.
-    while (!(await fillHoles(pathOf(name), { bucket, name, bytes })))
+    while (!(await matchObject(pathOf(name), { bucket, name, bytes }, name === last)))
       await rename(pathOf(name), pathOf(packName(++highest)));
     // A longer local file was appended to after it was uploaded.
     if ((await extendFile(pathOf(name), bytes)) === bytes) index.set(name, bytes);
@@ -55,30 +58,30 @@ async function recoverPacks(
   // Packs without a live blob were deleted from the bucket, but their numbers stay in use.
   for (let i = 0; i < highest; i++) await extendFile(pathOf(packName(i)), 0);
   await syncDirectory(pathOf("packs"));
-  // The next blob may be written to the last pack, which will then be uploaded again.
-  const last = packName(highestNumber(packs.keys()));
   await syncFile(pathOf(last));
   index.set(last, undefined);
 }
 
-/** Copies an object into the holes of a file, and beyond its end. Returns false if other bytes of the file differ. */
-async function fillHoles(
+/** Returns whether the bytes that a file has are those of an object. Fills its holes if the object will not stand in for them. */
+async function matchObject(
   path: string,
   {
     bucket,
     name,
     bytes,
   }: { readonly bucket: Bucket; readonly name: string; readonly bytes: number },
+  isLast: boolean,
 ): Promise<boolean> {
-  await extendFile(path, 0);
+  const isWanted = (await extendFile(path, 0)) > bytes || isLast;
   const file = await open(path, "r+");
   try {
     for (let start = 0; start < bytes; start += restoreUnitBytes) {
       const length = Math.min(restoreUnitBytes, bytes - start);
+      const own = await readUpTo(file, start, length);
+      if (isHole(own) && !isWanted) continue;
       const remote = await bucket.get(name, start, start + length);
       if (remote?.length !== length)
         throw new BucketError(bucket.where, `${name} could not be restored completely`);
-      const own = await readUpTo(file, start, length);
       if (!isHole(own) && !own.equals(remote.subarray(0, own.length))) return false;
       await writeFully(file, [remote], start);
     }
@@ -106,4 +109,14 @@ export async function syncFile(path: string): Promise<void> {
 /** Whether these bytes of a file are all zero, as after an eviction. */
 function isHole(bytes: Buffer): boolean {
   return bytes.equals(Buffer.alloc(bytes.length));
+}
+
+/** Returns a scan of packs that reads those in the bucket from there, since they may not fit on the disk. */
+export function scanningBucket({ bucket, index }: RecoveryDeps): typeof scanPack {
+  return async function* (segment, start, end) {
+    const name = packName(segment.number);
+    if (index.sizeOf(name) === undefined) return yield* scanPack(segment, start, end);
+    for await (const { offset, bytes } of packedRecords(objectReader(bucket, name), { start, end }))
+      yield { position: { segment: segment.number, offset }, type: packedType, bytes };
+  };
 }

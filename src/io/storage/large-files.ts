@@ -85,9 +85,8 @@ export class LargeFiles {
     await writeChecksumFile(this.checksumPath(digest), hasher);
   }
 
-  /** Whether the checksums confirm that a blob's file is not cut off. Files in a bucket have the size of their object. */
+  /** Whether the checksums confirm that a blob's file is not cut off. */
   async hasSize(blob: { readonly digest: Digest; readonly size: number }): Promise<boolean> {
-    if (this.#cold !== undefined) return true;
     const end = this.stream(blob, { start: Math.max(0, blob.size - 1), end: blob.size });
     try {
       for await (const _ of end);
@@ -95,6 +94,12 @@ export class LargeFiles {
     } catch (error) {
       return ignoreDataLoss(error) ?? false;
     }
+  }
+
+  /** Whether a blob's file may have holes. A file system that compresses gives the same impression. */
+  async isSparse(digest: Digest): Promise<boolean> {
+    const stats = await stat(this.path(digest)).catch(ignoreDataLoss);
+    return stats !== undefined && 512 * stats.blocks < stats.size;
   }
 
   /** Whether a blob has a file of its size, or a recipe. The file of an evicted blob is a hole. */

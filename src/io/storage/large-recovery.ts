@@ -2,6 +2,7 @@ import { rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { Digest } from "../../core/base/index.ts";
 import { isOutOfSpace, listIfPresent } from "../files/index.ts";
+import type { SizedBlob } from "../ports/index.ts";
 import { type BlobSuspects, DiskFullError, type StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { ColdIndex } from "./cold-index.ts";
@@ -92,6 +93,18 @@ export class LargeRecovery {
     if (!isRecipe && extensions.has(base)) await removeRecipe(path);
     if ((isRecipe || extensions.has("")) && this.#index.lookup(digest) === undefined)
       await this.#adopt(digest, { hasChecksums: !isRecipe || extensions.has(".chunks") });
+    const size = this.#index.get(digest)?.size;
+    // It was evicted, and its object has gone since.
+    if (
+      size !== undefined &&
+      !this.#isInBucket(digest) &&
+      (await this.#large.files.isSparse(digest))
+    )
+      await this.#recheck({ digest, size });
+  }
+
+  #isInBucket(digest: Digest): boolean {
+    return new ColdIndex(this.#state).sizeOf(largeName(digest)) !== undefined;
   }
 
   async #adopt(
@@ -106,9 +119,13 @@ export class LargeRecovery {
       this.#index.hasEntry(digest) ||
       this.#index.isRemoved(digest) ||
       new ColdIndex(this.#state).isPendingDeletion(largeName(digest)) ||
-      !(await this.#large.files.hasSize({ digest, size }));
+      !(this.#isInBucket(digest) || (await this.#large.files.hasSize({ digest, size })));
     if (!isDoubtful) return this.#index.set([[digest, { kind: "large", size }]]);
-    this.#suspects.add({ digest, size: size ?? 0 });
+    await this.#recheck({ digest, size: size ?? 0 });
+  }
+
+  async #recheck({ digest, size }: SizedBlob): Promise<void> {
+    this.#suspects.add({ digest, size });
     // The repair queue tries again.
     await this.#suspects.recheck(digest).catch(() => undefined);
   }

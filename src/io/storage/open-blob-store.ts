@@ -9,6 +9,7 @@ import { BlobVolumes, removeVolumeIds } from "./blob-volumes.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
+import { scanningBucket } from "./cold-recovery.ts";
 import { packedUntil } from "./immutable-blob-files.ts";
 import { openLargeBlobs } from "./large-blobs.ts";
 import { LargeDirectory } from "./large-directory.ts";
@@ -69,7 +70,10 @@ export async function openBlobStore(
   const packs = await openRecordLog({
     directory: join(directory, "packs"),
     durable,
-    scanRecords: scanPack,
+    scanRecords:
+      isLost && claimedBucket
+        ? scanningBucket({ bucket: claimedBucket, index: new ColdIndex(index) })
+        : scanPack,
     // The reserve must suffice to compact a pack.
     segmentBytes:
       segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),

@@ -33,11 +33,19 @@ export async function salvagePacks(
   return [...unknown.keys()];
 }
 
-async function* blobsIn(bucket: Bucket, name: string, size: number): AsyncGenerator<Uint8Array> {
-  const read = async (into: Uint8Array, start: number): Promise<void> => {
+/** Returns a function that fills a buffer from an object. */
+export function objectReader(
+  bucket: Bucket,
+  name: string,
+): (into: Uint8Array, start: number) => Promise<void> {
+  return async (into, start) => {
     const bytes = await bucket.get(name, start, start + into.length);
     if (bytes?.length !== into.length) throw new BucketError(bucket.where, `cannot read ${name}`);
     into.set(bytes);
   };
-  for await (const { bytes } of packedRecords(read, { start: 0, end: size })) yield bytes;
+}
+
+async function* blobsIn(bucket: Bucket, name: string, end: number): AsyncGenerator<Uint8Array> {
+  for await (const { bytes } of packedRecords(objectReader(bucket, name), { start: 0, end }))
+    yield bytes;
 }
