@@ -12,7 +12,8 @@ import { checkPathProof, type Trust, verifyHead } from "../../core/proof/index.t
 import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./assess-host.ts";
 import { findingsOf } from "./findings.ts";
 import { areForked } from "./fork.ts";
-import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
+import { HostLists, trimSlashes } from "./host-lists.ts";
+import { type HostProbe, newestHead } from "./host-probe.ts";
 import { followEpochs } from "./network.ts";
 import {
   askJson,
@@ -42,8 +43,9 @@ export async function probeNetwork(
   known: Trust,
   seeds: readonly string[],
   onProgress: (view: NetworkView) => void,
+  lists: HostLists = new HostLists(),
 ): Promise<NetworkView> {
-  const { trust, hosts } = await discover(known, seeds);
+  const { trust, hosts } = await discover(known, seeds, lists);
   const view = (isDone: boolean, isFork = false): NetworkView => ({
     trust,
     isDone,
@@ -65,7 +67,7 @@ export async function probeNetwork(
   await verifyAccusations(hosts, trust, proofs);
   await compareFiles(hosts, trust).catch(() => undefined);
   const isFork = await areForked(hosts, trust);
-  const result = { ...view(true, isFork), findings: await findings };
+  const result = { ...view(true, isFork), findings: [...(await findings), ...lists.findings] };
   if (result.hosts.every(({ state }) => state !== "silent")) return result;
   const [reasons, contacts] = await Promise.all([
     fetchReasons(hosts),
@@ -82,19 +84,24 @@ const isEmptyWriter = ({ isWriter, lacks }: HostProbe): boolean => isWriter && l
 async function discover(
   known: Trust,
   seeds: readonly string[],
+  lists: HostLists,
 ): Promise<{ readonly trust: Trust; readonly hosts: HostProbe[] }> {
   const trust = await followEpochs(known, seeds);
-  const hosts = await knownHosts(trust, seeds);
+  const hosts = await knownHosts(trust, seeds, lists);
   const later = await followEpochs(
     trust,
     hosts.slice(0, epochSourcesMax).map(({ url }) => url),
   );
   return later.network.epoch === trust.network.epoch
     ? { trust, hosts }
-    : { trust: later, hosts: await knownHosts(later, seeds) };
+    : { trust: later, hosts: await knownHosts(later, seeds, lists) };
 }
 
-async function knownHosts({ network }: Trust, seeds: readonly string[]): Promise<HostProbe[]> {
+async function knownHosts(
+  { network }: Trust,
+  seeds: readonly string[],
+  lists: HostLists,
+): Promise<HostProbe[]> {
   const writers = network.writers.map(
     ({ name, http, nodeKey }): HostProbe => ({
       url: trimSlashes(http),
@@ -103,28 +110,11 @@ async function knownHosts({ network }: Trust, seeds: readonly string[]): Promise
       key: nodeKey,
     }),
   );
-  const readers = (await Promise.all(seeds.map(readersKnownTo))).flat();
+  const readers = (await Promise.all(seeds.map((seed) => lists.readersKnownTo(seed)))).flat();
   const hosts = new Map(writers.map((host) => [host.url, host]));
   for (const reader of readers)
     if (!hosts.has(reader.url) && hosts.size < hostsMax) hosts.set(reader.url, reader);
   return [...hosts.values()];
-}
-
-const trimSlashes = (url: string): string => url.replace(/\/+$/, "");
-
-/** The mirrors and neighbours that a host knows, and itself. */
-async function readersKnownTo(seed: string): Promise<readonly HostProbe[]> {
-  const [mirrors = {}, neighbours = {}] = await Promise.all(
-    ["mirrors", "neighbours"].map((name) =>
-      askJson(`${seed}/.smalti/${name}.json`).catch((): Json => ({})),
-    ),
-  );
-  const rows = [neighbours, ...rowsIn(mirrors, "mirrors"), ...rowsIn(neighbours, "neighbours")];
-  return rows.flatMap((row): readonly HostProbe[] => {
-    const url = textIn(row, "url") ?? "";
-    if (!/^https?:\/\//.test(url)) return [];
-    return [{ url: trimSlashes(url), name: shortUrl(url), isWriter: false, key: undefined }];
-  });
 }
 
 // ── querying each host ──

@@ -12,6 +12,7 @@ import type { Trust } from "../../core/proof/index.ts";
 import { showAgreement, showUnknown } from "./agreement.ts";
 import { find, setText } from "./dom.ts";
 import { startFileCheck } from "./file-check.ts";
+import { HostLists } from "./host-lists.ts";
 import { HostWatcher } from "./host-watcher.ts";
 import { probeNetwork } from "./hosts.ts";
 import { loadNetwork } from "./network.ts";
@@ -22,6 +23,7 @@ import type { NetworkView } from "./view.ts";
 /** Minimum and maximum interval between two refreshes while the page is visible, milliseconds. */
 const refreshMinMs = 1000;
 const refreshMaxMs = 30_000;
+const lists = new HostLists();
 const watch = new HostWatcher();
 
 /** The seed hosts: those after `#from=` in the address, or else the host that served this page. */
@@ -80,7 +82,8 @@ async function refresh(): Promise<void> {
   }
   // After the first load, tiles change only once all hosts have been queried again.
   const isFirst = view === undefined;
-  const result = await probeNetwork(trust, seeds, (partial) => isFirst && show(partial));
+  const result = await probeNetwork(trust, seeds, (partial) => isFirst && show(partial), lists);
+  trust = result.trust;
   show(result);
   watch.follow(result.hosts, result.newest?.height ?? 0);
   await showOrder(result);

@@ -176,8 +176,8 @@ describe("the basic workflow, with real processes", () => {
     await writeFile(join(work, "team", "elsewhere"), "no\n");
     const outside = await net.run("publish", join(work, "team"), "shared", "--key", key("ben"));
     const [, other = ""] = /smalti publisher approve ([0-9a-f]{16})/.exec(outside.stderr) ?? [];
-    await net.must("publisher", "approve", other, "--key", key("ann"));
-    await sleep(1000);
+    const refused = await net.run("publisher", "approve", other, "--key", key("ann"));
+    assert.match(refused.stderr, /NOT_PERMITTED/);
     assert.equal((await fetch(`${net.host("r0").http}/shared/elsewhere`)).status, 404);
   });
 

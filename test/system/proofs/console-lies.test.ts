@@ -8,6 +8,7 @@ import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import { type Trust, verifyHead } from "../../../src/core/proof/index.ts";
 import { areForked } from "../../../src/page/console/fork.ts";
+import { HostLists } from "../../../src/page/console/host-lists.ts";
 import { probeNetwork } from "../../../src/page/console/hosts.ts";
 import { summarise } from "../../../src/page/console/summary.ts";
 import type { NetworkView } from "../../../src/page/console/view.ts";
@@ -100,6 +101,17 @@ describe("the console accuses no honest host", () => {
       ),
       false,
     );
+  });
+
+  test("a reader stays on its own page after it has failed", async () => {
+    const url = await liar((path, _, own) =>
+      path.endsWith("/neighbours.json") ? { url: own } : undefined,
+    );
+    const lists = new HostLists();
+    await probeNetwork(trust, [url], () => undefined, lists);
+    open.at(-1)?.close().closeAllConnections();
+    const { hosts } = await probeNetwork(trust, [url], () => undefined, lists);
+    assert.equal(hosts.find((host) => host.url === url)?.state, "silent");
   });
 
   test("a host that hides the newest epoch", async () => {

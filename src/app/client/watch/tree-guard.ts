@@ -81,13 +81,12 @@ export class TreeGuard {
     const rules = signingRules(
       (await certifiedPolicy(trust, client.servers)) ?? { publishers: [] },
     );
-    // The writers create signatures, and rewrite these two kinds of file.
+    // The writers create signatures, and rewrite narinfo files.
     const isSigned = (path: string): boolean =>
       rules.some(
         ({ rule }) =>
           rule.tree === tree &&
-          (isSignatureOf(rule, path) ||
-            (/(Release|\.narinfo)$/.test(path) && isCovered(rule, path))),
+          (isSignatureOf(rule, path) || (rule.form === "nix" && isCovered(rule, path))),
       );
     for (const batch of batchesOf(differences, 1024)) {
       const applied = batch.filter(({ path, after }) => (deletes || after) && !isSigned(path));

@@ -2,7 +2,14 @@ import { lstatSync, type Stats, statSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import type { Warn } from "../changes/index.ts";
 import type { FilterRule } from "../local/index.ts";
-import { excludedBy, ignoreFileName, isWithin, realPath, warnOnce } from "../local/index.ts";
+import {
+  directoriesAbove,
+  excludedBy,
+  ignoreFileName,
+  isWithin,
+  realPath,
+  warnOnce,
+} from "../local/index.ts";
 import { filesOpenForWriting } from "./open-files.ts";
 
 /** The names under which rsync, browsers, FTP servers, editors and others write a file before they rename it. */
@@ -62,13 +69,15 @@ export class UnfinishedFiles {
   /** Whether a path is left out for now. */
   readonly defers = (path: string): boolean => {
     if (this.ignores(path)) return true;
-    const isTemporary = path
-      .split("/")
-      .some(
-        (name, i, { length }) =>
-          temporaryName.test(name) && (i === length - 1 || name.startsWith(".")),
+    const isTemporary = [...directoriesAbove(path), path].some((part) => {
+      const [name, isDirectory] = [basename(part), part !== path];
+      return (
+        temporaryName.test(name) &&
+        (!isDirectory || name.startsWith(".")) &&
+        !this.#isRequested(part, isDirectory)
       );
-    const stat = isTemporary && !this.#isRequested(path, false) ? this.#stat(path) : undefined;
+    });
+    const stat = isTemporary ? this.#stat(path) : undefined;
     if (stat === undefined || stat.isDirectory()) return false;
     this.#warn(
       `${JSON.stringify(path)} is not published, because it has the name of a temporary file; rename it, or name it with --include`,

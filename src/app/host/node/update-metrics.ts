@@ -60,8 +60,9 @@ export function updateMetrics({ storage, role, writer, reader }: Epoch): void {
     heads.newest === undefined ? 0 : leaseOf(heads.newest.note, network.quorum),
   );
   const vitals = writer?.vitals;
-  // A writer whose release has become too old must not keep the value from its last epoch.
-  if (reader?.upgradeRequired !== undefined) metrics.signing.reset();
+  // A former writer must not raise alerts with the values of its last epoch.
+  for (const gauge of [metrics.signing, metrics.writersOut, metrics.writersOutMax, metrics.peers])
+    gauge.reset();
   if (vitals === undefined) return;
   const isOut = ({ about, opinion }: (typeof vitals.opinions)[number]): boolean =>
     opinion !== "ok" || state.convicted.has(about);

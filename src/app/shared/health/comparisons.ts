@@ -27,7 +27,7 @@ export function* linkFindings(
       yield conclusion(
         "link-down",
         `no link from ${namesOf(dialers)} to ${name} at ${address}`,
-        `open that port in both directions, or correct [net] listen on ${name}`,
+        `open that port in both directions, or correct [net] listen on ${name}; if the address is wrong, see: smalti member describe --help`,
         name,
       );
     const blocked = active.filter((other) => other.report.health?.unreachable.includes(name));
