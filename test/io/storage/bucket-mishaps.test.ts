@@ -7,6 +7,7 @@ import {
   readFile,
   rename,
   rm,
+  stat,
   truncate,
   writeFile,
 } from "node:fs/promises";
@@ -254,6 +255,23 @@ describe("mishaps with a bucket lose nothing", () => {
     await rm(join(work, "a"), { recursive: true });
     await rename(join(work, "backup"), join(work, "a"));
   }
+
+  test("an index that returns after a rebuild learns the bucket, and stores none of its earlier packs", async () => {
+    const at = (path: string): string => join(work, "a", path);
+    const first = await moved();
+    await rename(at("state"), at("away"));
+    const later = await during((store) => fill(store).finally(() => settled(store)));
+    await rm(at("state"), { recursive: true });
+    await rename(at("away"), at("state"));
+    await during(
+      async (store) => {
+        assert.equal((await stat(at("blobs/packs/00000000.log"))).blocks, 0);
+        for (const digest of [...first, ...later])
+          assert.equal(sha256(await store.read(digest)), digest);
+      },
+      { cacheBytes: 1e9 },
+    );
+  });
 
   test("a rebuild after a restore keeps both packs of one name", async () => {
     const all = [await during((store) => putSmall(store))];
