@@ -260,7 +260,8 @@ describe("mishaps with a bucket lose nothing", () => {
     const at = (path: string): string => join(work, "a", path);
     const first = await moved();
     await rename(at("state"), at("away"));
-    const later = await during((store) => fill(store).finally(() => settled(store)));
+    const later = await during(fill);
+    await during(settled);
     await rm(at("state"), { recursive: true });
     await rename(at("away"), at("state"));
     await during(

@@ -378,7 +378,7 @@ describe("hostile clients of a host", () => {
     await net.agree(await publisher.publish(work, "demo"));
     for (const host of net.hosts.values()) {
       assert.ok(host.isRunning, `${host.host.name}:\n${host.log.slice(-1000)}`);
-      assert.deepEqual((await readdir(host.host.home)).sort(), ["config", "data"]);
+      assert.deepEqual((await readdir(host.host.home)).sort(), ["cache", "config", "data"]);
     }
   });
 });

@@ -34,6 +34,7 @@ export class UnfinishedFiles {
   readonly #options: UnfinishedOptions;
   readonly #warn: Warn;
   readonly #isRequested: (path: string, isDirectory: boolean) => boolean;
+  /** Bound: the files that this process and its pipeline have open. */
   #own: readonly string[] = [];
   /** Files that the others no longer wait for. Bound: twice `trackedMax`. */
   readonly #postponed = new Set<string>();
