@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { mkdir, readFile, rm } from "node:fs/promises";
+import { mkdir, readFile, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import {
   isOutOfSpace,
@@ -79,14 +79,15 @@ async function readIds(files: readonly string[]): Promise<readonly (string | und
   return ids;
 }
 
-/** Pairs the volumes with this index, so that any other index notices. On a full disk that has to wait for a later start. */
+/** Pairs the volumes with this index, so that any other index notices. On a full disk they are paired with none. */
 async function renewIds(files: readonly string[], state: StateStore): Promise<void> {
   if (state.get(idsKey) !== undefined) state.write([[changedKey, new Uint8Array(1)]]);
   try {
     for (const path of files) await replaceFile(path, `${randomUUID()}\n`);
   } catch (error) {
-    if (isOutOfSpace(error)) return;
-    throw error;
+    if (!isOutOfSpace(error)) throw error;
+    for (const path of files) await unlessAbsent(path, () => truncate(path));
+    return state.write([[idsKey, Buffer.from("unpaired")]]);
   }
   state.write([[idsKey, Buffer.from((await readIds(files)).join())]]);
   await state.flushed();

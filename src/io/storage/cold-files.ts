@@ -105,7 +105,7 @@ export class ColdFiles {
   }
 
   /** Runs {@link recoverFromBucket}. */
-  recover(): Promise<void> {
+  recover(): Promise<number> {
     return recoverFromBucket(this.#directory, { bucket: this.#bucket, index: this.#index });
   }
 

@@ -11,9 +11,9 @@ import { packedRecords, scanPack } from "./packed-records.ts";
 
 /**
  * Restores what the index knew about the bucket, after the index was lost or outdated. Files that the disk lacks become
- * holes. Throws BucketError.
+ * holes. Returns the number of the first pack that may be appended to: none in the bucket is. Throws BucketError.
  */
-export async function recoverFromBucket(directory: string, deps: RecoveryDeps): Promise<void> {
+export async function recoverFromBucket(directory: string, deps: RecoveryDeps): Promise<number> {
   // The old entries still tell a wrong bucket from an empty one.
   await deps.bucket.verifyOwner();
   for (const [name] of deps.index.entries()) deps.index.set(name, undefined);
@@ -24,7 +24,9 @@ export async function recoverFromBucket(directory: string, deps: RecoveryDeps): 
     else if ((await extendFile(localPath(directory, name), bytes)) === bytes)
       deps.index.set(name, bytes);
   }
-  if (packs.size > 0) await recoverPacks(directory, packs, deps);
+  if (packs.size === 0) return 0;
+  await recoverPacks(directory, packs, deps);
+  return highestNumber(packs.keys()) + 1;
 }
 
 interface RecoveryDeps {
@@ -46,20 +48,16 @@ async function recoverPacks(
     .map((name) => `packs/${name}`)
     .filter(isBlobObjectName);
   let highest = highestNumber([...packs.keys(), ...local]);
-  // The next blob may be written to the last pack, which will then be uploaded again.
-  const last = packName(highestNumber(packs.keys()));
   for (const [name, bytes] of packs) {
     // After a backup was restored, the disk and the bucket may have different packs of one name. Both are kept.
-    while (!(await matchObject(pathOf(name), { bucket, name, bytes }, name === last)))
+    while (!(await matchObject(pathOf(name), { bucket, name, bytes })))
       await rename(pathOf(name), pathOf(packName(++highest)));
     // A longer local file was appended to after it was uploaded.
     if ((await extendFile(pathOf(name), bytes)) === bytes) index.set(name, bytes);
   }
   // Packs without a live blob were deleted from the bucket, but their numbers stay in use.
-  for (let i = 0; i < highest; i++) await extendFile(pathOf(packName(i)), 0);
+  for (let i = 0; i <= highest + 1; i++) await extendFile(pathOf(packName(i)), 0);
   await syncDirectory(pathOf("packs"));
-  await syncFile(pathOf(last));
-  index.set(last, undefined);
 }
 
 /** Returns whether the bytes that a file has are those of an object. Fills its holes if the object will not stand in for them. */
@@ -70,9 +68,8 @@ async function matchObject(
     name,
     bytes,
   }: { readonly bucket: Bucket; readonly name: string; readonly bytes: number },
-  isLast: boolean,
 ): Promise<boolean> {
-  const isWanted = (await extendFile(path, 0)) > bytes || isLast;
+  const isWanted = (await extendFile(path, 0)) > bytes;
   const file = await open(path, "r+");
   try {
     for (let start = 0; start < bytes; start += restoreUnitBytes) {
@@ -85,6 +82,7 @@ async function matchObject(
       if (!isHole(own) && !own.equals(remote.subarray(0, own.length))) return false;
       await writeFully(file, [remote], start);
     }
+    if (isWanted) await file.sync();
     return true;
   } finally {
     await file.close();

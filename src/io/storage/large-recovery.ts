@@ -47,8 +47,16 @@ export class LargeRecovery {
     const isOlder = this.#large.volumes.hasChanged || (await journal.isIndexOlder());
     for (const page of isOlder ? [] : this.#index.removed()) await this.#finishRemovals(page);
     const hasListed = !(await journal.isComplete()) && (await this.#checkAll());
+    await this.#probeForeignEntries();
     for (const page of isOlder ? this.#index.removed() : []) this.#index.clearRemoved(page);
     if (hasListed || journaled.length > 0) await journal.trim(journaled).catch(ignoreFullDisk);
+  }
+
+  /** An index that was written for other volumes may have entries without a file. */
+  async #probeForeignEntries(): Promise<void> {
+    if (!this.#large.volumes.hasChanged) return;
+    for await (const [digest, { kind }] of this.#index.entries("stored"))
+      if (kind === "large") await this.#suspects.probe([digest]);
   }
 
   async #finishRemovals(removed: readonly Digest[]): Promise<void> {

@@ -2,7 +2,7 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { limits, readBigEndian } from "../../core/base/index.ts";
 import { diskSpace } from "../files/index.ts";
-import type { StateStore } from "../ports/index.ts";
+import type { Position, StateStore } from "../ports/index.ts";
 import type { BlobStoreOptions } from "./blob-options.ts";
 import { expandedKey, FileBlobStore } from "./blob-store.ts";
 import { BlobVolumes, removeVolumeIds } from "./blob-volumes.ts";
@@ -35,13 +35,6 @@ export async function openBlobStore(
   }: BlobStoreOptions = {},
 ): Promise<FileBlobStore> {
   const mark = index.get(packedUntil);
-  const indexed =
-    mark === undefined
-      ? { segment: 0, offset: 0 }
-      : {
-          segment: readBigEndian(mark.subarray(0, 4)),
-          offset: readBigEndian(mark.subarray(4, 10)),
-        };
   const volumes = await BlobVolumes.open(directory, index);
   // An index that did not last run with these volumes knows no more about them than a new one.
   const isLost = mark === undefined || volumes.hasChanged;
@@ -59,17 +52,18 @@ export async function openBlobStore(
     });
   const large = await openLargeBlobs(directory, { state: index, cold, volumes });
   if (volumes.hasChanged) await large.journal.invalidate();
+  let firstOpen = 0;
   if (isLost && cold !== undefined) {
     coldOptions.onRecovery?.();
     await large.journal.invalidate();
-    await cold.recover();
+    firstOpen = await cold.recover();
   }
-  const durable = await preparePacks(join(directory, "packs"), indexed, {
+  const durable = await preparePacks(join(directory, "packs"), positionOf(mark), {
     isForeign: volumes.hasChanged,
   });
   const packs = await openRecordLog({
     directory: join(directory, "packs"),
-    durable,
+    durable: durable.segment < firstOpen ? { segment: firstOpen, offset: 0 } : durable,
     scanRecords:
       isLost && claimedBucket
         ? scanningBucket({ bucket: claimedBucket, index: new ColdIndex(index) })
@@ -89,6 +83,13 @@ export async function openBlobStore(
   }
   store.startUploads();
   return store;
+}
+
+function positionOf(mark: Uint8Array = new Uint8Array(10)): Position {
+  return {
+    segment: readBigEndian(mark.subarray(0, 4)),
+    offset: readBigEndian(mark.subarray(4, 10)),
+  };
 }
 
 /**

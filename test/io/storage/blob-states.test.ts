@@ -265,3 +265,15 @@ test("an index that returns finds the records that another one has adopted meanw
   assert.deepEqual(await world.store.read(digestOf(small)), small);
   assert.ok(large.equals(await world.store.read(largeBlob.digest)));
 });
+
+test("an index that returns does not vouch for a file that another one has collected", async (t) => {
+  const world = await openFilled(t);
+  await world.store.close();
+  const state = await openStateStore(world.at("../rebuilt"));
+  const rebuilt = await openBlobStore(world.at(""), state);
+  await rebuilt.remove([largeBlob.digest]);
+  await rebuilt.close();
+  await state.close();
+  world.store = await world.open();
+  assert.equal(world.store.has(largeBlob.digest), false);
+});

@@ -4,6 +4,7 @@ import {
   cp,
   mkdtemp,
   open as openFile,
+  readdir,
   readFile,
   rename,
   rm,
@@ -256,17 +257,21 @@ describe("mishaps with a bucket lose nothing", () => {
     await rename(join(work, "backup"), join(work, "a"));
   }
 
-  test("an index that returns after a rebuild learns the bucket, and stores none of its earlier packs", async () => {
+  test("an index that returns after a rebuild learns the bucket, and stores none of its packs", async () => {
     const at = (path: string): string => join(work, "a", path);
     const first = await moved();
     await rename(at("state"), at("away"));
     const later = await during(fill);
+    const local: string[] = [];
     await during(settled);
     await rm(at("state"), { recursive: true });
     await rename(at("away"), at("state"));
     await during(
       async (store) => {
-        assert.equal((await stat(at("blobs/packs/00000000.log"))).blocks, 0);
+        for (const name of await readdir(at("blobs/packs")))
+          if (name.endsWith(".log") && (await stat(at(`blobs/packs/${name}`))).blocks > 0)
+            local.push(name);
+        assert.ok(local.length <= 1, `only the open pack is local, not ${local.join()}`);
         for (const digest of [...first, ...later])
           assert.equal(sha256(await store.read(digest)), digest);
       },
