@@ -37,3 +37,4 @@ export { isDefaultName, Selection } from "./select/selection.ts";
 export { batchesOf, SortedSpool, Spool } from "./spool.ts";
 export { LineReader, textLines } from "./text-lines.ts";
 export { countLocalFiles, readEntries, readNames, yieldIntervalMs } from "./walk-local.ts";
+export { compileRsyncPattern } from "./select/rsync-pattern.ts";

@@ -4,7 +4,7 @@ import type { Warn } from "../changes/index.ts";
 import type { FilterRule } from "../local/index.ts";
 import {
   directoriesAbove,
-  excludedBy,
+  compileRsyncPattern,
   ignoreFileName,
   isWithin,
   realPath,
@@ -46,9 +46,8 @@ export class UnfinishedFiles {
     const includes = options.rules?.filter(
       ({ action, pattern }) => action === "include" && /[^*/]$/.test(pattern),
     );
-    this.#isRequested = excludedBy(
-      includes?.map(({ pattern }) => ({ action: "exclude", pattern })),
-    );
+    const tests = includes?.map(({ pattern }) => compileRsyncPattern(pattern)) ?? [];
+    this.#isRequested = (path, isDirectory) => tests.some((matches) => matches(path, isDirectory));
   }
 
   /** Finds this process's own files, such as its redirected output. Publishing those would change them again. */
@@ -70,7 +69,7 @@ export class UnfinishedFiles {
   /** Whether a path is left out for now. */
   readonly defers = (path: string): boolean => {
     if (this.ignores(path)) return true;
-    const isTemporary = [...directoriesAbove(path), path].some((part) => {
+    const temporary = [...directoriesAbove(path), path].find((part) => {
       const [name, isDirectory] = [basename(part), part !== path];
       return (
         temporaryName.test(name) &&
@@ -78,10 +77,10 @@ export class UnfinishedFiles {
         !this.#isRequested(part, isDirectory)
       );
     });
-    const stat = isTemporary ? this.#stat(path) : undefined;
+    const stat = temporary === undefined ? undefined : this.#stat(path);
     if (stat === undefined || stat.isDirectory()) return false;
     this.#warn(
-      `${JSON.stringify(path)} is not published, because it has the name of a temporary file; rename it, or name it with --include`,
+      `${JSON.stringify(temporary)} is not published, because it has the name of a temporary file; rename it, or name it with --include`,
     );
     return true;
   };
