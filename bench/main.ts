@@ -15,6 +15,7 @@ import { benchFloor } from "./floor.ts";
 import { benchFollowers, benchGrowth, benchLarge } from "./hosts.ts";
 import { benchLight } from "./light.ts";
 import { benchMirror } from "./mirror.ts";
+import { benchPackages } from "./packages.ts";
 import { benchProtocols } from "./protocols.ts";
 import { benchReaders } from "./readers.ts";
 import { benchRegisters } from "./registers.ts";
@@ -101,6 +102,10 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
         ? { packages: 5, largeBytes: MiB, runs: 1 }
         : { packages: 300, largeBytes: 128 * MiB, runs: 3 },
     ),
+  packages: async () =>
+    isSmall
+      ? benchPackages(5, 1)
+      : [...(await benchPackages(1000, 15)), ...(await benchPackages(60_000, 3))],
   export: () => (isSmall ? benchExport(50, 1) : benchExport(5000, 20)),
   "download-link": () => benchDownloadLink(isSmall ? 20 : 2048),
   trees: () => benchTrees(isSmall ? 10_000 : 1_000_000),

@@ -189,9 +189,9 @@ const forNode = {
   // Globals that CommonJS packages expect.
   banner: {
     js: `import { createRequire as requireFrom } from "node:module";
-import { fileURLToPath as pathOf } from "node:url";
+import { fileURLToPath as pathOfBundle } from "node:url";
 const require = requireFrom(import.meta.url);
-const __filename = pathOf(import.meta.url);`,
+const __filename = pathOfBundle(import.meta.url);`,
   },
   alias: { lmdb: "./node_modules/lmdb/dist/index.cjs" },
   plugins: [native, sodium, locks, unused, required],
@@ -208,6 +208,7 @@ await build({
   ...forNode,
   entryPoints: ["dist/src/cli/run-publish.js"],
 });
+await build({ ...forNode, entryPoints: ["dist/src/cli/run-add.js"] });
 const reading = await build({
   ...forNode,
   entryPoints: ["dist/src/cli/run-reading.js"],

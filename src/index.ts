@@ -56,6 +56,8 @@ export {
   writeRegisterReceipt,
 } from "./app/client/registers/index.ts";
 export {
+  type AddPackagesOptions,
+  addPackages,
   type PublishDirectoryOptions,
   type PublishDirectoryResult,
   publishDirectory,

@@ -36,6 +36,12 @@ export const commandTable: readonly CommandGroup[] = [
         load: async () => (await import("./trees/publish-commands.ts")).publishCommand,
       },
       {
+        usage: "add <tree> <files...>",
+        description:
+          "add .deb, .rpm, npm and Python packages to the repository at TREE or TREE/DIR",
+        load: async () => (await import("./trees/add-command.ts")).addCommand,
+      },
+      {
         usage: "get <target> [to]",
         description: "download TREE, TREE/PATH or a link, and verify every byte",
         load: async () => (await import("./trees/get-command.ts")).getCommand,
@@ -122,7 +128,8 @@ export const commandTable: readonly CommandGroup[] = [
       },
       {
         usage: "takedown <target>",
-        description: "withdraw the file at TREE/PATH, or with a SHA-256 digest, from every height",
+        description:
+          "withdraw the file or package at TREE/PATH, or the file with a SHA-256 digest, from every height",
         load: async () => (await import("./takedowns/takedown-commands.ts")).takedownCommands,
       },
       {

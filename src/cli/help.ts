@@ -23,10 +23,10 @@ const terms = [
 const essentials: Readonly<Record<string, string>> = {
   serve: "publish a directory, and serve it",
   publish: "upload the changes of a directory",
+  add: "add packages to a repository",
   import: "mirror an external archive",
   get: "download, and verify every byte",
   ls: "list trees or files",
-  cat: "verify a file, and print it",
   log: "list published updates",
   rollback: "restore an earlier version",
   export: "keep the directory of a web server current",

@@ -50,5 +50,6 @@ function refusePlatform(): void {
 function loadRunner([first = ""]: readonly string[]): Promise<typeof import("./run.ts")> {
   if (["ls", "cat", "get"].includes(first)) return import("./run-reading.ts");
   if (first === "publish") return import("./run-publish.ts");
+  if (first === "add") return import("./run-add.ts");
   return import("./run.ts");
 }

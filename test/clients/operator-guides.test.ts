@@ -6,6 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { contentOf, put } from "../support/clients/ecosystem.ts";
 import { ecosystems } from "../support/clients/ecosystems.ts";
+import { debOf } from "../support/clients/package-files.ts";
 import { follow, Page } from "../support/clients/page.ts";
 import { Machines, type Terminal } from "../support/hosts/machines.ts";
 import { needTools } from "../support/tools.ts";
@@ -40,14 +41,20 @@ function newcomer(): void {
     return terminal;
   }
 
-  test("README.md: serve a directory", async () => {
+  test("README.md: serve your packages", async () => {
     const page = new Page("README.md");
     const terminal = clone("readme");
+    await put(join(terminal.directory, "docs/a.deb"), debOf("demo", "1"));
     const [install = "", serve = "", ...rest] = page.next();
-    const [, LINK = ""] = /smalti get '(.+)'/.exec(await follow(terminal, [install, serve])) ?? [];
+    const [, LINK = ""] =
+      /smalti get '(.+)'/.exec(await follow(terminal, [install, serve], { DIR: "docs" })) ?? [];
     await follow(terminal, rest, { LINK });
     page.next();
     assert.equal(readFileSync(join(terminal.directory, "copy/README.md"), "utf8"), readme);
+    assert.match(
+      readFileSync(join(terminal.directory, "copy/dists/stable/InRelease"), "utf8"),
+      /PGP SIGNATURE/,
+    );
     await follow(terminal, ["wait"]);
     page.assertDone();
   });

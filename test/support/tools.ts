@@ -32,6 +32,8 @@ export const packages = {
   "signify-openbsd": ["signify-openbsd"],
   "ssh-keygen": ["openssh-client"],
   caddy: ["caddy"],
+  reprepro: ["reprepro"],
+  time: ["time"],
   rclone: ["rclone"],
   rsync: ["rsync"],
   /** Comes with Node. */

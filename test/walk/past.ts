@@ -651,6 +651,16 @@ const stories: readonly Story[] = [
       { name: "running hosts are checked while the state changes", seed: 929516612 },
     ],
   },
+  {
+    says: "a repository is maintained beside other files, also while a writer is down",
+    consensus: "dag",
+    steps: [
+      "publish",
+      "jobs add and remove packages",
+      "stop a writer",
+      "jobs add and remove packages",
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

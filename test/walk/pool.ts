@@ -8,6 +8,7 @@ import { mayPublishAlone } from "./rights.ts";
 export const features = [
   "publish",
   "edit",
+  "packages",
   "stage",
   "delta",
   "grant",

@@ -31,6 +31,7 @@ export function exportCommand(program: Command): void {
         .default(graceFlag("3d"), "3d"),
     )
     .addOption(maxDeleteOption())
+    .option("--external <url>", "public URL of the directory; npm needs it to install from there")
     .option("--hook <command>", "shell command to run after each update and each lease renewal")
     .option(
       "--trace <host>",
@@ -76,7 +77,7 @@ async function runExport(
   flags: ExportFlags,
 ): Promise<void> {
   const source = await openExport(directory, link, flags);
-  const { follow, maxDelete, hook, metadataName, trace } = flags;
+  const { follow, maxDelete, hook, metadataName, trace, external } = flags;
   // An export may end at any moment.
   if (follow === true)
     for (const signal of ["SIGTERM", "SIGINT"] as const)
@@ -87,6 +88,7 @@ async function runExport(
     follow,
     maxDelete,
     hook,
+    external,
     metadataName,
     stateDirectory: stateDirectory(flags),
     keepDeletedMs: flags.keepDeleted * 1000,

@@ -26,6 +26,7 @@ type MetadataName = (typeof metadataNames)[number];
 export interface ExportFlags extends CommonOptions {
   readonly tree?: readonly string[];
   readonly follow?: boolean;
+  readonly external?: string;
   /** Seconds. */
   readonly keepDeleted: number;
   readonly maxDelete: number;

@@ -50,6 +50,7 @@ const byCode: Readonly<Record<string, number>> = {
   BUSY: exitCodes.noQuorum,
   NOT_SIGNING: exitCodes.noQuorum,
   CONFLICT: exitCodes.conflict,
+  VERSION_EXISTS: exitCodes.conflict,
   TAKEN_DOWN: exitCodes.withheld,
 };
 

@@ -57,6 +57,8 @@ import { newestReport } from "./epoch-report.ts";
 
 /** Options of commands that administrators sign. */
 export interface SignerOptions extends CommonOptions {
+  /** Whether the change is a step of another command, and gets no advice. */
+  readonly isQuiet?: boolean;
   readonly signWith?: readonly string[];
 }
 

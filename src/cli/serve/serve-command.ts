@@ -20,6 +20,7 @@ import { localUrl, publicUrl } from "./addresses.ts";
 import { announceAddresses } from "./announce-addresses.ts";
 import { type HomeFlags, type PreparedHome, prepareHome } from "./prepare-home.ts";
 import { printServing, reportRetry } from "./serve-report.ts";
+import { ServedRepository } from "./served-repository.ts";
 import { startWatching } from "./watching.ts";
 
 /** Pauses before the first publication is repeated because too few writers are up. */
@@ -27,6 +28,7 @@ const retryMs = { first: 2000, max: 60_000 };
 
 interface ServeFlags extends PublishFlags, HomeFlags {
   readonly watch?: true;
+  readonly packages?: true;
   /** Seconds. */
   readonly quietTime?: number;
 }
@@ -37,6 +39,10 @@ export function serveCommand(program: Command): void {
     .description("publish a directory and serve it; the first run creates a network of one writer")
     .argument("<dir>", "directory to publish")
     .argument("[tree]", "name of the tree (default: the name of the directory)")
+    .option(
+      "--packages",
+      "make a signed repository of the .deb, .rpm, npm and Python packages in the directory",
+    )
     .option("--watch", "keep publishing the directory when it changes")
     .option(
       "--quiet-time <time>",
@@ -132,14 +138,16 @@ async function publishThrough(
       from: writers.map((writer) => (writer.nodeKey === nodeKey ? url : writer.http)),
     };
   };
+  const repository = flags.packages && new ServedRepository(directory, tree, current);
   const publishWith = async (more: Partial<PublishFlags> = {}): Promise<void> => {
-    await publish(directory, tree, {
+    const all = {
       ...flags,
       ...(await current()),
       linkMirror: publicUrl(addresses),
       refusesEmptyDirectory: true,
       ...more,
-    });
+    };
+    await (repository ? repository.publish(all) : publish(directory, tree, all));
   };
   const guard = new TreeGuard({
     tree,
@@ -162,6 +170,7 @@ async function publishThrough(
       watching?.publishAll ?? publishOnce,
       flags.watch === true && height > 0,
     );
+    await repository?.printUsage(publicUrl(addresses));
     printServing(tree, (await loadNewestTrust(local)).network, addresses);
     await watching?.follow(isPublished);
   } finally {

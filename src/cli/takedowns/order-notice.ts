@@ -1,4 +1,5 @@
 import { certifiedPolicy, fetchRuleContext, submitNotice } from "../../app/client/publish/index.ts";
+import { findVersions } from "../../app/client/repository/index.ts";
 import { AbsentError, type MirrorClient, NoticeBoard } from "../../app/client/verify/index.ts";
 import { splitTarget } from "../../app/client/view/index.ts";
 import { CodedError } from "../../core/base/index.ts";
@@ -24,6 +25,8 @@ import {
   signNotice,
   writeProposal,
 } from "./notice-signers.ts";
+import { removePackages } from "./remove-packages.ts";
+import type { TakedownTarget } from "./takedown-target.ts";
 import { digestTarget, pathTarget, type TakedownOptions } from "./takedown-target.ts";
 import { printWhatRemains } from "./what-remains.ts";
 
@@ -54,14 +57,46 @@ const isAdministrator = ({ keys: [key] }: Context): boolean => key.role === "adm
 /** `smalti takedown TARGET`. */
 export async function takeDown(argument: string, options: TakedownOptions): Promise<void> {
   const context = await openContext(options);
-  const target = digestTarget(argument, options) ?? (await pathTarget(argument, context, options));
+  const { client, newest: head } = context;
+  const { tree, path } = splitTarget(argument.replace(/\/$/, ""));
+  const versions =
+    options.height === undefined ? await findVersions({ client, head, tree }, path) : [];
+  if (versions.length > 1 && options.proposal !== undefined)
+    throw new CodedError(
+      "USAGE",
+      "a proposal holds one notice; name each file of the package, or add the keys with --sign-with",
+    );
+  const targets =
+    versions.length > 0
+      ? versions
+      : [digestTarget(argument, options) ?? (await pathTarget(argument, context, options))];
+  const results: object[] = [];
+  for (const target of targets)
+    results.push(
+      await takeDownFile({ content: target.content, path: target.path }, context, options),
+    );
+  if (options.output === "json")
+    printJson(versions.every((one) => one.path === argument) ? results[0] : results);
+  await removePackages(
+    versions.flatMap((one) => (one.isPresent ? one.path : [])),
+    context.keys,
+    options,
+  );
+}
+
+/** Returns the result as JSON shows it. */
+async function takeDownFile(
+  target: TakedownTarget,
+  context: Context,
+  options: TakedownOptions,
+): Promise<object> {
   const trees = isAdministrator(context) ? [] : publisherScope(context, target.path);
   const subject = { ...target, trees, lifts: 0 };
   const existing = (await context.board.about(target.content)).find(
     (notice) => isInForce(notice) && JSON.stringify(notice.trees) === JSON.stringify(trees),
   );
   const number = existing?.number ?? (await order(subject, context, options));
-  if (options.output === "json") return printResult(subject, number);
+  if (options.output === "json") return resultOf(subject, number);
   const what = `${target.path || "the content"} (sha256 ${target.content}) ${scopeText(trees)}`;
   if (number === undefined) printLine(`would take down ${what}`);
   else
@@ -69,6 +104,7 @@ export async function takeDown(argument: string, options: TakedownOptions): Prom
       `${pc.green(`${existing ? "already " : ""}taken down`)} by notice ${number}: ${what}`,
     );
   await printWhatRemains(context.client, subject);
+  return resultOf(subject, number);
 }
 
 /** Returns what a publisher may write of the tree of a path or, without a path, of all trees. */
@@ -102,7 +138,7 @@ export async function liftNotices(argument: string, options: TakedownOptions): P
   const { content, path, number: lifts } = lifted;
   const subject = { content, path, lifts, trees: isAdministrator(context) ? [] : lifted.trees };
   const number = await order(subject, context, options);
-  if (options.output === "json") return printResult(subject, number);
+  if (options.output === "json") return printJson(resultOf(subject, number));
   if (number === undefined) return printLine(`would lift notice ${lifts}: ${path || content}`);
   printLine(`${pc.green("lifted")} notice ${lifts} by notice ${number}: ${path || content}`);
   printLine(
@@ -165,13 +201,13 @@ async function passOn(notice: Takedown, { proposal, dryRun }: TakedownOptions): 
   return `send ${proposal} to the next signer, who runs the same command`;
 }
 
-function printResult({ content, path, trees, lifts }: Subject, number: number | undefined): void {
-  printJson({
+function resultOf({ content, path, trees, lifts }: Subject, number: number | undefined): object {
+  return {
     number: number ?? null,
     height: number ?? null,
     sha256: content,
     path,
     trees: trees.length === 0 ? ["*"] : trees,
     lifts: lifts || null,
-  });
+  };
 }

@@ -26,7 +26,9 @@ export function takedownCommands(program: Command): void {
   const takedown = withSigning(
     program
       .command("takedown <target>")
-      .description("withdraw the file at TREE/PATH, or with a SHA-256 digest, from every height"),
+      .description(
+        "withdraw the file or package at TREE/PATH, or the file with a SHA-256 digest, from every height",
+      ),
   ).action((target: string, options: TakedownOptions) =>
     (options.local === true ? takeDownLocally : takeDown)(target, options),
   );

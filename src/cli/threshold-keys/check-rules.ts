@@ -5,6 +5,7 @@ import type { NamedEntry } from "../../core/mirror/index.ts";
 import { type KeyRule, signingRules, writeRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, openClient } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
+import type { SignerOptions } from "../members/change.ts";
 import { patternText } from "./key-rules.ts";
 import type { PolicyKey } from "./threshold-keys.ts";
 
@@ -17,7 +18,7 @@ const ruleText = ({ rule }: KeyRule): string => patternText(writeRule(rule));
 export async function checkRules(
   keys: readonly PolicyKey[],
   added: readonly string[],
-  options: CommonOptions,
+  options: SignerOptions,
 ): Promise<void> {
   const publishers = keys.map(({ name, publicKey, patterns }) => ({
     name,
@@ -27,7 +28,7 @@ export async function checkRules(
   const all = signingRules({ publishers });
   const fresh = all.filter(({ rule }) => added.includes(writeRule(rule)));
   for (const keyRule of fresh) refuseOverlap(keyRule, all);
-  await surveyTrees(fresh, all, options);
+  if (options.isQuiet !== true) await surveyTrees(fresh, all, options);
 }
 
 /** A key's first matching rule wins. Between keys, the order of their public keys would decide, so neither may. */

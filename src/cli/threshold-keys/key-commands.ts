@@ -182,7 +182,8 @@ async function checkNewName(request: KeyRequest, options: CommonOptions): Promis
     );
 }
 
-async function create(name: string, options: NewKeyOptions): Promise<void> {
+/** `smalti key create`. */
+export async function create(name: string, options: NewKeyOptions): Promise<void> {
   const request = { name, command: "create", allowsAbsent: options.allowAbsent === true } as const;
   await checkNewName(request, options);
   // If other administrators must sign first, that may take long, so do not wait.
@@ -260,6 +261,7 @@ async function awaitKey(request: DecidedRequest, options: SignerOptions): Promis
       continue;
     }
     const { publicKey } = ready;
+    if (options.isQuiet === true) return publicKey;
     warnOfSoleHolder(trust.network);
     if (options.output === "json") printJson({ name, publicKey });
     else {
@@ -302,7 +304,8 @@ interface SignOptions extends SignerOptions, SigningTerms {
   readonly log?: true;
 }
 
-async function sign(
+/** `smalti key sign`. */
+export async function sign(
   name: string,
   patterns: readonly string[],
   options: SignOptions,

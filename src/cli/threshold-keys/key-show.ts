@@ -52,7 +52,8 @@ export async function showKey(
   printStderr(installHints[options.as](name));
 }
 
-async function formatPublicKey(
+/** Returns a public key in the format of another program. */
+export async function formatPublicKey(
   { name, publicKey, key }: { readonly name: string; publicKey: Uint8Array; key: PublicKey },
   options: CommonOptions & { readonly as: SignatureForm | "log" },
   trust: EpochTrust,

@@ -7,9 +7,11 @@ import { type Command, Option } from "commander";
 import { Omissions } from "../../app/client/changes/index.ts";
 import { fetchAndPublish } from "../../app/client/import-run/index.ts";
 import { excludedBy, forRsync } from "../../app/client/local/index.ts";
+import { mergeUpdate } from "../../app/client/update/index.ts";
 import { checkTree } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { currentBandwidth } from "../../app/shared/http/index.ts";
+import type { FetchedPackage } from "../../app/shared/import/index.ts";
 import {
   type ImportProgress,
   openSource,
@@ -33,6 +35,7 @@ import { deleteExcludedOption, filterIdentity, withFilter } from "./filter-flags
 import { withImportCache } from "./import-cache.ts";
 import { withImportMetrics } from "./import-metrics.ts";
 import { type PublishFlags, publish } from "./publish-commands.ts";
+import { runUpdate } from "./run-update.ts";
 
 interface ImportFlags extends PublishFlags {
   readonly observers?: true | number;
@@ -40,6 +43,7 @@ interface ImportFlags extends PublishFlags {
   readonly every?: number;
   readonly metricsFile?: string;
   readonly cache?: string;
+  readonly add?: boolean;
   readonly keep?: boolean;
   readonly suite?: readonly string[];
   readonly component?: readonly string[];
@@ -83,9 +87,21 @@ export function importCommand(program: Command): void {
         "record the result of each run in this .prom file, for Prometheus",
       ).conflicts("dryRun"),
     )
-    .option("--keep", "keep files in the tree that the source no longer has")
+    .addOption(
+      new Option(
+        "--add",
+        "npm, pypi: add versions to a repository, and never replace or delete one",
+      ).conflicts("deleteExcluded"),
+    )
+    .option(
+      "--keep",
+      "keep files in the tree that the source no longer has; with --add, keep them in the index too",
+    )
     .addOption(maxDeleteOption())
-    .option("--no-strict", "skip paths that a tree cannot store, instead of failing")
+    .option(
+      "--no-strict",
+      "skip paths that a tree cannot store, and packages that the source lacks, instead of failing",
+    )
     .addOption(allowPrivateKeysOption())
     .option("--dry-run", "show what would change")
     .option("--receipt <file>", "save the receipt, an offline proof of publication, to this file")
@@ -96,7 +112,10 @@ export function importCommand(program: Command): void {
     .option("--arch <name...>", "apt: architectures, or source (default: all)")
     .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)")
     .option("--package <name...>", "npm: NAME or NAME@VERSION; pypi: NAME or NAME==VERSION")
-    .option("--lock <file>", "npm: all packages that a package-lock.json installs")
+    .option(
+      "--lock <file>",
+      "npm, pypi: all packages of a package-lock.json, a pinned requirements.txt or a pylock.toml",
+    )
     .addOption(bwlimitOption())
     .action(
       withBwlimit((...args: [kind: string, url: string, tree: string, flags: ImportFlags]) => {
@@ -121,6 +140,8 @@ function parseSource(kindText: string, address: string): SourceSpec {
 async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
   checkTree(tree);
   const { every, observers, metricsFile: path } = flags;
+  if (flags.add === true && !isRegistry(spec))
+    throw new ConfigError("USAGE", "--add works with npm and pypi; for other kinds, use --keep");
   if (spec.kind === "git") warnOfGitLimits(flags);
   if (observers !== undefined && spec.login !== undefined)
     throw new ConfigError(
@@ -139,6 +160,8 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
     for (const ms of splitDelay(every * 1000)) await sleep(ms);
   }
 }
+
+const isRegistry = ({ kind }: SourceSpec): boolean => kind === "npm" || kind === "pypi";
 
 function warnOfGitLimits(flags: ImportFlags): void {
   if (currentBandwidth().inbound.bytesPerSecond > 0)
@@ -171,7 +194,21 @@ async function importOnce(
   const rules = (flags.filter ?? []).map((rule) => ({ ...rule, pattern: forRsync(rule.pattern) }));
   const filter = { rules, excludes: excludedBy(flags.filter) };
   let omissions = new Omissions(printStderr);
+  const isAdding = flags.add === true;
+  const packages = new Map<string, FetchedPackage>();
+  const onPackage = (fetched: FetchedPackage): void => {
+    if (isAdding) packages.set(fetched.name, fetched);
+    else for (const { error } of fetched.absences) skipAbsent(error, flags);
+  };
+  const send = (directory: string, all: PublishFlags): Promise<void> => {
+    if (!isAdding) return publish(directory, tree, all);
+    return runUpdate(
+      mergeUpdate({ directory, packages: [...packages.values()], isKeeping }, tree, all),
+      all,
+    );
+  };
   await fetchAndPublish({
+    isRegistry: isRegistry(spec),
     source,
     staging,
     isKeeping,
@@ -187,13 +224,13 @@ async function importOnce(
       return withProgress(label, (shown) =>
         source.fetch(
           staging,
-          { ...shown, ...progress, filter, onOmitted: omissions.add },
+          { ...shown, ...progress, filter, isAdding, onPackage, onOmitted: omissions.add },
           published,
         ),
       );
     },
     publish: (directory, importer) =>
-      publish(directory, tree, {
+      send(directory, {
         ...options,
         delete: !isKeeping,
         isThirdParty: spec.kind !== "dir",
@@ -204,6 +241,11 @@ async function importOnce(
         ...(from === undefined ? {} : { source: from }),
       }).catch(inTermsOfImport),
   });
+}
+
+function skipAbsent(error: Error, { strict }: ImportFlags): void {
+  if (strict !== true) return printStderr(`warning: skipped: ${error.message}`);
+  throw new CodedError("SOURCE", `${error.message}; to import the others, add --no-strict`);
 }
 
 /** An import deletes unless it is told to keep. */
@@ -274,6 +316,7 @@ function sourceSelection(flags: ImportFlags): SourceOptions {
     components: component ?? [],
     architectures: arch ?? [],
     packages: flags.package ?? [],
+    onNote: (text) => printStderr(`note: ${text}`),
     ...(keyring === undefined ? {} : { keyring: resolve(keyring) }),
     ...(lock === undefined ? {} : { lock }),
   };

@@ -43,25 +43,28 @@ export function publishCommand(program: Command): void {
       "fail on paths that a tree cannot store, or that are listed but absent, instead of skipping them",
     )
     .addOption(allowPrivateKeysOption())
-    .addOption(
-      new Option(
-        "--propose",
-        "submit this build even if another builder's pending update differs",
-      ).conflicts("embargo"),
-    )
+    .addOption(proposeOption())
     .option(
       "--checksum",
       "read every file, even those that look unchanged, and upload those that a host has lost",
     )
     .option("--receipt <file>", "save the receipt, an offline proof of publication, to this file")
-    .option(
-      "--embargo <time>",
-      "mirror the release now in encrypted form, and publish it at this time, such as 2027-01-05T14:00Z",
-      futureTime("--embargo", { withinMs: limits.embargoMs, within: "year" }),
-    )
+    .addOption(embargoOption())
     .addOption(bwlimitOption())
     .action(withBwlimit(publish));
 }
+
+export const proposeOption = (): Option =>
+  new Option(
+    "--propose",
+    "submit this build even if another builder's pending update differs",
+  ).conflicts("embargo");
+
+export const embargoOption = (): Option =>
+  new Option(
+    "--embargo <time>",
+    "mirror the release now in encrypted form, and publish it at this time, such as 2027-01-05T14:00Z",
+  ).argParser(futureTime("--embargo", { withinMs: limits.embargoMs, within: "year" }));
 
 /** Publishes the directory or file `name` at `target`, a `TREE[/PATH]`, and prints the result. */
 export async function publish(name: string, target: string, options: PublishFlags): Promise<void> {

@@ -30,6 +30,8 @@ import { reportPendingReasons } from "./waiting-notes.ts";
 
 export interface UpdateFlags extends UpdateOptions, CommonOptions, SelectionFlags {
   readonly receipt?: string;
+  /** The key, if the command has read it already. */
+  readonly loadedKey?: LoadedKey;
   /** Whether to print no result. */
   readonly isQuiet?: boolean;
   readonly onPublished?: (height: number) => void;
@@ -43,7 +45,7 @@ export interface UpdateFlags extends UpdateOptions, CommonOptions, SelectionFlag
 /** Publishes an update, or with `--dry-run` shows it. */
 export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise<void> {
   const { trust, client } = await openClient(flags);
-  let key: Promise<LoadedKey> | undefined;
+  let key = flags.loadedKey && Promise.resolve(flags.loadedKey);
   let sending: Sending | undefined;
   const session: UpdateSession = {
     trust,
@@ -58,6 +60,7 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
     beforeSending: async ({ tree, total }, { publicKey: publisher }) => {
       // A file that is not writable must fail before the update is published.
       if (flags.receipt !== undefined) await (await open(flags.receipt, "a")).close();
+      sending?.stop();
       sending = showSending(trust, { tree, publisher }, flags);
       const { upload } = sending;
       return {

@@ -11,7 +11,7 @@ import { deflateSync } from "node:zlib";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { packsToMerge, packsToPublish } from "../../../src/app/shared/import/git/git-packs.ts";
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
-import { SourceError } from "../../../src/app/shared/import/source.ts";
+import { SourceError } from "../../../src/app/shared/import/source-error.ts";
 import { must, put } from "../../support/clients/ecosystem.ts";
 import { Upstream } from "../../support/http/upstream.ts";
 import { needTools } from "../../support/tools.ts";

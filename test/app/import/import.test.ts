@@ -7,7 +7,7 @@ import { after, before, describe, test } from "node:test";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
 import { type Claim, openSource, type Source } from "../../../src/app/shared/import/index.ts";
-import { SourceError } from "../../../src/app/shared/import/source.ts";
+import { SourceError } from "../../../src/app/shared/import/source-error.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { endsWithUs } from "../../support/children.ts";
 import { contentOf, must, put } from "../../support/clients/ecosystem.ts";

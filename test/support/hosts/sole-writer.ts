@@ -60,7 +60,7 @@ export function useSoleWriter() {
     open(server = net.host("w0").http) {
       const genesis = readFileSync(at("genesis.json"), "utf8");
       const trust = { network: parseGenesis(genesis, "genesis"), verifier: new Ed25519Verifier() };
-      return { genesis, client: new MirrorClient({ trust, servers: [server] }) };
+      return { genesis, trust, client: new MirrorClient({ trust, servers: [server] }) };
     },
   };
 }

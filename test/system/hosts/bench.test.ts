@@ -25,6 +25,7 @@ const slow = [
   "boundaries",
   "light",
   "export",
+  "packages",
   "download-link",
   "cache",
   "trees",

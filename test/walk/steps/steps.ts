@@ -20,6 +20,7 @@ import { logWitnesses } from "./log-witnesses.ts";
 import { lyingPublishers } from "./lying-publisher.ts";
 import { members } from "./members.ts";
 import { messages } from "./messages.ts";
+import { packages } from "./packages.ts";
 import { plainCopies } from "./plain-copies.ts";
 import { proxies } from "./proxies.ts";
 import { registers } from "./registers.ts";
@@ -63,7 +64,7 @@ export const basics = {
 /** The other steps. Those of one family prepare for each other, so a walk enables them together. */
 export const families = {
   updates: { ...updates, ...transfers },
-  edits,
+  edits: { ...edits, ...packages },
   stages: { ...stages, ...interruptedStages },
   builders: { ...grants, ...builders },
   takedowns,

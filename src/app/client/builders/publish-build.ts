@@ -39,6 +39,8 @@ interface Build extends BuildTarget {
   readonly onForeignKey: (path: string, kind: string) => void;
   /** Whether to submit it even if another builder's update differs. */
   readonly mayCompete: boolean;
+  /** If set, a build differs only if it has other content at one of these paths. Otherwise it is merely another one. */
+  readonly builtPaths?: ReadonlySet<string> | undefined;
   readonly mayHavePending: () => Promise<boolean>;
 }
 
@@ -126,7 +128,7 @@ function isCandidate(
 async function compareWith(
   other: PendingBuild,
   ours: readonly Change[],
-  { client, writers, tree, plan, warn }: Build,
+  { client, writers, tree, plan, warn, builtPaths }: Build,
 ): Promise<(Comparison & { readonly changes: Uint8Array }) | { readonly kind: "unrelated" }> {
   try {
     const { list, bytes } = await fetchChangeList(other.record, writers);
@@ -135,7 +137,11 @@ async function compareWith(
       ours: leafReader(client, tree, plan.baseHeight),
       theirs: leafReader(client, tree, Math.min(list.baseHeight, plan.baseHeight)),
     });
-    return { ...comparison, changes: bytes };
+    if (comparison.kind !== "different" || builtPaths === undefined)
+      return { ...comparison, changes: bytes };
+    const theirs = new Set(list.changes.map(({ path }) => path));
+    const paths = comparison.paths.filter((path) => builtPaths.has(path) && theirs.has(path));
+    return paths.length === 0 ? { kind: "unrelated" } : { ...comparison, paths, changes: bytes };
   } catch (error) {
     if (!(error instanceof Error && "code" in error)) throw error;
     warn(`warning: cannot compare with ${describeUpdate(other)}: ${error.message}`);

@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
-import type { UpdateSource } from "../../../core/mirror/index.ts";
+import type { Change, UpdateSource } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { FilterRule, Selection } from "../local/index.ts";
@@ -95,7 +95,7 @@ export interface Compared {
   /** Whether those are all files of the directory. */
   readonly isWalk?: boolean;
   /** Returns the local file for a path of the tree. Absent if the network has the content. */
-  readonly localFile?: (path: string) => string;
+  readonly localFile?: (path: string) => string | undefined;
   /** The directory of the tree to which `--max-delete` applies. */
   readonly treeRoot: Digest | undefined;
   /** After a walk, the root of the directory unless it is empty. */
@@ -103,6 +103,13 @@ export interface Compared {
   /** Answers that need no request. */
   readonly queries?: TreeQueries | undefined;
   readonly close?: () => void;
+  /** Set if the differences come from indices of the tree. After a conflict, they can be found again. */
+  readonly repository?: {
+    /** Changes without an effect. They make the update conflict if another one changes their paths first. */
+    readonly guards: readonly Change[];
+    /** Deletes the generated files. */
+    readonly release: () => void;
+  };
 }
 
 /** Questions about paths of the tree. */

@@ -119,7 +119,7 @@ async function fetchEntry(
 }
 
 /** Fetches the state at a height, or at the one that a snapshot names. */
-async function fetchHeadAt(
+export async function fetchHeadAt(
   client: MirrorClient,
   newest: VerifiedHead,
   at: string,

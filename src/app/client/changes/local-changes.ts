@@ -35,6 +35,7 @@ export interface LocalChanges {
   /** Whether a scan of the whole directory found no file to publish. */
   readonly isDirectoryEmpty: boolean;
   readonly omissions: Omissions;
+  readonly repository?: Compared["repository"];
   /**
    * Yields the differences depth first, from a temporary file if there are many; each call starts again. A removal
    * comes before the addition that needs it. A directory of more than 256 names is in the order of its trie, not of
@@ -59,6 +60,7 @@ export async function collectChanges(
   const allowed = new Spool<OrderedDifference>();
   const close = (): void => {
     for (const spool of [all, kept, allowed]) spool.close();
+    compared?.repository?.release();
   };
   let compared: Compared | undefined;
   try {
@@ -94,6 +96,7 @@ export async function collectChanges(
       counts,
       isDirectoryEmpty: isWalk === true && localFiles === 0,
       omissions,
+      repository: compared.repository,
       differences: () => withLocalFiles(spool, localFile, bases),
       countFiles: async (enough) => {
         if (isWalk === true) return localFiles - counts.added + counts.removed;

@@ -14,6 +14,8 @@ export interface ImportRun {
   readonly isDryRun: boolean;
   readonly isKeeping: boolean;
   readonly isStrict: boolean;
+  /** Whether the source promises that the files of a version never change. */
+  readonly isRegistry?: boolean;
   /** Identifies the filter rules, if there are any. */
   readonly filter?: string;
   readonly warn?: Warn;
@@ -57,10 +59,20 @@ async function publishStaged(run: ImportRun, published: PublishedFiles): Promise
   await publish(run, directory, {
     overlay: overlayOf(published.files),
     onLeaf: (path, leaf) => published.noteLeaf(path, leaf),
-    onCompared: async (comparison) =>
-      run.isDryRun ? undefined : requireContent(comparison, published, run),
+    onCompared: async (comparison) => {
+      if (!run.isDryRun) requireContent(comparison, published, run);
+      if (run.isRegistry === true) warnOfChangedVersions(comparison, run);
+    },
   });
   if (!run.isDryRun) await published.release(directory);
+}
+
+function warnOfChangedVersions({ differences }: Comparison, { warn }: ImportRun): void {
+  for (const { path, before, after } of differences)
+    if (before && after && !/\/index\.(json|html)$/.test(path))
+      warn?.(
+        `warning: the source has changed the bytes of ${JSON.stringify(path)}; an import with --add would refuse that`,
+      );
 }
 
 async function publish(run: ImportRun, directory: string, hooks: ImportHooks): Promise<void> {

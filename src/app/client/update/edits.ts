@@ -2,15 +2,21 @@
 
 import { isPlainTreeName } from "../../../core/mirror/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
+import type { Remote } from "../changes/index.ts";
 import {
   type Compare,
   collectChanges,
   compareCopy,
-  compareRemoval,
   type LocalChanges,
   parseAddress,
   parseSource,
 } from "../changes/index.ts";
+import { joinTreePath } from "../publish/index.ts";
+import {
+  compareRemovalWithIndices,
+  compareRollback,
+  refuseEarlierRelease,
+} from "../repository/index.ts";
 import type { TreeUpdate, UpdateOptions } from "./update-tree.ts";
 
 /** Returns the update that copies `TREE[@HEIGHT]/PATH` to `TREE/PATH`. */
@@ -22,10 +28,21 @@ export function copyUpdate(source: string, target: string, options: UpdateOption
 /** Returns the update that restores `TREE[/PATH]` from a height or a snapshot. */
 export function rollbackUpdate(target: string, at: string, options: UpdateOptions): TreeUpdate {
   const to = parseAddress(target);
-  return edit(to.tree, compareCopy({ ...to, at }, { ...to, isExact: true }), {
+  const update = edit(to.tree, compareRollback(to, at, options.filter), {
     ...options,
     delete: true,
   });
+  const findChanges = async (remote: Remote): Promise<LocalChanges> => {
+    const changes = await update.findChanges(remote);
+    await refuseEarlierRelease(changes, remote, joinTreePath(`${to.tree}@${at}`, to.path)).catch(
+      (error: unknown) => {
+        changes.close();
+        throw error;
+      },
+    );
+    return changes;
+  };
+  return { ...update, findChanges };
 }
 
 /** Returns the update that removes paths of one tree. */
@@ -44,7 +61,7 @@ export function removalUpdate(targets: readonly string[], options: UpdateOptions
       "USAGE",
       `this would remove the whole tree ${tree}; if that is intended, add --max-delete 100%`,
     );
-  const update = edit(tree, compareRemoval(addresses), { ...options, delete: true });
+  const update = edit(tree, compareRemovalWithIndices(addresses), { ...options, delete: true });
   return {
     ...update,
     findChanges: (remote) => update.findChanges(remote).then(refuseKeptSignatures),
@@ -53,7 +70,7 @@ export function removalUpdate(targets: readonly string[], options: UpdateOptions
 
 /** Without this check, `rm` would succeed and leave a file that it was told to remove. */
 function refuseKeptSignatures(changes: LocalChanges): LocalChanges {
-  if (changes.signatures === 0) return changes;
+  if (changes.signatures === 0 || changes.repository !== undefined) return changes;
   changes.close();
   throw new ConfigError(
     "USAGE",
@@ -70,7 +87,8 @@ function edit(tree: string, compare: Compare, options: UpdateOptions): TreeUpdat
   };
 }
 
-function checkEditable(tree: string): void {
+/** Throws USAGE for a tree that has commands of its own. */
+export function checkEditable(tree: string): void {
   if (isPlainTreeName(tree) && tree !== "snapshots") return;
   const help = tree === "snapshots" ? "smalti snapshot --help" : "smalti embargo --help";
   throw new ConfigError("USAGE", `the tree ${tree} has its own commands; see: ${help}`);

@@ -1,11 +1,18 @@
 /**
- * The operation behind `publish`, `import`, `serve`, `rm`, `cp` and `rollback`, and the library's `publishDirectory`.
+ * The operation behind `publish`, `add`, `import`, `serve`, `rm`, `cp` and `rollback`, and the library's `publishDirectory`.
  * Start with `update-tree.ts`.
  */
 
 export { fetchEarlierReceipt } from "./earlier-receipt.ts";
 export { copyUpdate, removalUpdate, rollbackUpdate } from "./edits.ts";
 export { localUpdate } from "./local-update.ts";
+export {
+  type AddPackagesOptions,
+  additionUpdate,
+  addPackages,
+  folderUpdate,
+  mergeUpdate,
+} from "./package-updates.ts";
 export {
   type PublishDirectoryOptions,
   type PublishDirectoryResult,

@@ -66,7 +66,8 @@ export async function publishDirectory(
   };
 }
 
-function sessionOf(options: PublishDirectoryOptions): UpdateSession {
+/** Returns the session of a caller of the library. */
+export function sessionOf(options: PublishDirectoryOptions): UpdateSession {
   const {
     signer,
     signal,

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { defined, hasCode } from "../../../core/base/index.ts";
 import type { Signer } from "../../../core/crypto/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
@@ -15,6 +16,7 @@ import {
   warnOfUnusableKey,
 } from "../changes/index.ts";
 import {
+  ConflictError,
   type Published,
   type PublishedEmbargo,
   publishEmbargoed,
@@ -39,6 +41,8 @@ export interface UpdateOptions extends LocalFlags, DeletionLimits {
   readonly allowPrivateKeys?: boolean;
   /** Whether to submit a build that differs from another builder's. */
   readonly propose?: boolean;
+  /** The paths at which another build must not differ. Default: all. */
+  readonly builtPaths?: ReadonlySet<string>;
 }
 
 type Listeners = Pick<
@@ -80,8 +84,40 @@ interface Run extends Remote, UpdateSession {
   readonly mayHavePending: () => Promise<boolean>;
 }
 
-/** Finds the changes, plans them, checks the plan, and sends it. */
+/** How long an edit of a repository is repeated, and the longest pause: in milliseconds, and in durations of an attempt. */
+const retry = { forMs: 600_000, pauseMsMax: 30_000, pauseFactorMax: 8 };
+
+/** Publishes an update. If it edits indices that another publisher has changed first, it starts again from those. */
 export async function updateTree(
+  session: UpdateSession,
+  update: TreeUpdate,
+): Promise<UpdateResult> {
+  const endMs = performance.now() + retry.forMs;
+  const baseHeights: number[] = [];
+  const findChanges = async (remote: Remote): Promise<LocalChanges> => {
+    const changes = await update.findChanges(remote);
+    if (changes.repository !== undefined) baseHeights.push((await remote.head)?.height ?? 0);
+    return changes;
+  };
+  for (let attempt = 1; ; attempt++) {
+    const startedMs = performance.now();
+    try {
+      return await attemptUpdate(session, { ...update, findChanges });
+    } catch (error) {
+      // Without a new height, the cause is no other publisher.
+      const isFutile = baseHeights.length < attempt || baseHeights.at(-1) === baseHeights.at(-5);
+      if (!(error instanceof ConflictError) || isFutile || startedMs > endMs) throw error;
+    }
+    if (attempt === 1) session.warn("another publisher has changed the indices; trying again");
+    const factor = Math.min(2 ** attempt, retry.pauseFactorMax);
+    await sleep(
+      Math.random() * Math.min(retry.pauseMsMax, factor * (performance.now() - startedMs)),
+    );
+  }
+}
+
+/** Finds the changes, plans them, checks the plan, and sends it. */
+async function attemptUpdate(
   session: UpdateSession,
   { tree, options, findChanges }: TreeUpdate,
 ): Promise<UpdateResult> {
@@ -178,7 +214,7 @@ async function publishNow(
   options: UpdateOptions,
 ): Promise<UpdateResult> {
   const { tree, baseHeight, total: count } = plan;
-  const { source } = options;
+  const { source, builtPaths } = options;
   const submit = (): Promise<Published> =>
     publishStream({
       ...sender,
@@ -191,7 +227,10 @@ async function publishNow(
   // Edits and imports are not builds: a newer one is expected to differ.
   const mayCompete =
     options.propose === true || options.isEdit === true || options.isThirdParty !== undefined;
-  const published = await publishBuild({ ...sender, tree, plan, source, mayCompete }, submit);
+  const published = await publishBuild(
+    { ...sender, tree, plan, source, mayCompete, builtPaths },
+    submit,
+  );
   if (published !== undefined) return { kind: "published", plan, published };
   // Other builders have published the same changes meanwhile.
   const head = await sender.client.newestHead();

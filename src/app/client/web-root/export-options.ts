@@ -44,6 +44,8 @@ export interface WebRootExportOptions {
   readonly hook?: string | undefined;
   /** With it, the trace files of Debian or Arch Linux are written. */
   readonly tracer?: Tracer | undefined;
+  /** The public URL of the web root. With it, npm can install from there. */
+  readonly external?: string | undefined;
   /** The directory for the proofs. Default: the existing one, or `.smalti`. */
   readonly metadataName?: (typeof metadataNames)[number] | undefined;
   /** Ends the export at its next progress, which is safe at any moment. */

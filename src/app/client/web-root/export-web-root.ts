@@ -30,6 +30,11 @@ export async function exportWebRoot(
   given: WebRootExportOptions | WebRootLinkOptions,
 ): Promise<WebRootUpdate> {
   given.signal?.throwIfAborted();
+  if (
+    given.external !== undefined &&
+    !(/^https?:\/\/[^\s?#@]+$/.test(given.external) && URL.canParse(given.external))
+  )
+    throw usage("--external takes the URL of the web root, such as https://mirror.example.org");
   const options = "link" in given ? await withLinkedSource(given) : given;
   const directory = checkWebRoot(options.directory, { state: options.stateDirectory });
   const metadataName = chooseMetadataName(directory, options.metadataName);

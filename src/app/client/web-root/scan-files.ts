@@ -17,7 +17,7 @@ interface ScanOptions {
   /** How many of the unknown files an earlier export has left. */
   readonly expected: number;
   /** Files that stay although the tree lacks them. */
-  readonly ownPaths: readonly string[];
+  readonly isGenerated: (path: string) => boolean;
   /** Called if files were found that the tree lacks. */
   readonly onExtraneous: (directory: string, count: number) => void;
 }
@@ -45,11 +45,10 @@ export async function scanFiles(tree: ExportedTree, options: ScanOptions): Promi
 
 async function listUnrecorded(
   { ledger, directory }: ExportedTree,
-  { ownPaths, maxDelete, expected, onExtraneous }: ScanOptions,
+  { isGenerated, maxDelete, expected, onExtraneous }: ScanOptions,
   into: Spool<string>,
 ): Promise<void> {
-  const isOwn = (path: string): boolean =>
-    ownPaths.includes(path) && ledger.get(path) === undefined;
+  const isOwn = (path: string): boolean => isGenerated(path) && ledger.get(path) === undefined;
   let total = 0;
   let extraneous = 0;
   for await (const { prefix, files } of pairDirectories(Readable.from([]), directory.root, {

@@ -20,6 +20,7 @@ import type { Records } from "./records.ts";
 import { type Moment, removeExpired, removeTakenDown, startGracePeriods } from "./remove-files.ts";
 import { scanFiles } from "./scan-files.ts";
 import { StagingArea } from "./staging-area.ts";
+import { isStaticPackument, packagesAmong, writePackuments } from "./static-packuments.ts";
 import { type ExportedTree, schedule } from "./stored-files.ts";
 import { type Tracer, tracePaths, writeTraces } from "./trace-files.ts";
 import { TreeDirectory } from "./tree-directory.ts";
@@ -41,6 +42,7 @@ interface WebRootOptions {
   /** The largest share of a tree's directory, from 0 to 1, that may be unknown to the tree. */
   readonly maxDelete: number;
   readonly tracer: Tracer | undefined;
+  readonly external?: string | undefined;
   /** Called if the directory of a tree has files that no export wrote, and that the tree lacks. */
   readonly onExtraneous: (directory: string, count: number) => void;
   /** `path` starts with the tree. */
@@ -74,6 +76,8 @@ export class WebRoot {
   /** Bound: the notices of the certified state. */
   readonly #notices = new Map<Digest, Notice[]>();
   #noticesRoot: Digest | undefined;
+  /** Tree → the npm packages that have changed since this process wrote their packuments. Bound: the exported files. */
+  readonly #stalePackages = new Map<string, ReadonlySet<string>>();
 
   constructor(options: WebRootOptions) {
     this.#options = options;
@@ -193,15 +197,19 @@ export class WebRoot {
   async add(name: string, totals: UpdateTotals): Promise<void> {
     const tree = this.#open(name);
     this.#retryOmitted(tree);
+    this.#notePackages(tree);
     await addFiles(this.#placement(tree, totals));
   }
 
   /** The second half of an update: writes the changed files, links, indices and trace files. Adds to `totals`. */
   async replace(head: VerifiedHead, name: string, totals: UpdateTotals): Promise<void> {
-    const { tracer } = this.#options;
+    const { tracer, external } = this.#options;
     const tree = this.#open(name);
     const placement = this.#placement(tree, totals);
     await replaceFiles(placement);
+    if (external !== undefined)
+      writePackuments(placement, this.#stalePackages.get(name) ?? [], external.replace(/\/+$/, ""));
+    this.#stalePackages.set(name, new Set());
     const { staging } = placement;
     // The hook runs for each new state and lease anyway.
     if (tracer !== undefined)
@@ -327,7 +335,7 @@ export class WebRoot {
   }
 
   async #scan(tree: ExportedTree, checksum: boolean): Promise<void> {
-    const { ownership, maxDelete, tracer, onExtraneous } = this.#options;
+    const { ownership, maxDelete, tracer, external, onExtraneous } = this.#options;
     const { isScanned } = tree.ledger.state;
     // Without the ledger, files in their grace period look like the operator's. They get a new one.
     const expected = isScanned ? 0 : (new Map(ownership.claim?.retained).get(tree.name) ?? 0);
@@ -335,11 +343,25 @@ export class WebRoot {
       scratch: this.#ownDirectory,
       checksum,
       onExtraneous,
-      ownPaths: tracePaths(tracer),
+      isGenerated: (path) =>
+        tracePaths(tracer).includes(path) ||
+        (external !== undefined && isStaticPackument(tree, path)),
       maxDelete,
       expected,
     });
     if (!isScanned) tree.ledger.update({ isScanned: true });
+  }
+
+  #notePackages({ name, ledger }: ExportedTree): void {
+    if (this.#options.external === undefined) return;
+    const known = this.#stalePackages.get(name);
+    const records = known
+      ? [ledger.withStatus("pending"), ledger.withStatus("leaving")]
+      : [ledger.all()];
+    this.#stalePackages.set(
+      name,
+      new Set([...(known ?? []), ...records.flatMap((batches) => [...packagesAmong(batches)])]),
+    );
   }
 
   #retryOmitted(tree: ExportedTree): void {

@@ -15,8 +15,11 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import type { WitnessReport } from "../../shared/api/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { Claim, Mismatch, UpdateContent } from "../../shared/import/index.ts";
+import { isBookkeeping, markerDirectory } from "../../shared/repository-layout/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import type { CurrentTrees } from "./stored-repository.ts";
+import { storedRepository } from "./stored-repository.ts";
 
 /** Delays before a source that differed is checked again, milliseconds; the last one repeats. */
 const retryDelaysMs = [2_000, 10_000, 60_000, 600_000, 3_600_000] as const;
@@ -35,6 +38,7 @@ export class Witness {
   /** Working directory of the checks, used by nothing else. */
   readonly #workDirectory: string;
   readonly #log: Log;
+  readonly #trees: CurrentTrees | undefined;
   /**
    * Bound: one per pending update of a configured import, limited per publisher by the size of the change lists that
    * are fetched at once; removed when the update finishes.
@@ -52,7 +56,9 @@ export class Witness {
     store,
     dataDirectory,
     log,
+    trees,
   }: {
+    readonly trees?: CurrentTrees;
     readonly config: Pick<Config, "import">;
     readonly store: { readonly blobs: BlobStore };
     readonly dataDirectory: string;
@@ -62,6 +68,7 @@ export class Witness {
     this.#blobs = store.blobs;
     this.#workDirectory = join(dataDirectory, "witness");
     this.#log = log;
+    this.#trees = trees;
   }
 
   stop(): void {
@@ -147,8 +154,8 @@ export class Witness {
   }
 
   async #check(
-    { kind, url, from = url, also }: Config["import"][number],
-    { changes }: ChangeList,
+    { tree, kind, url, from = url, also }: Config["import"][number],
+    { changes, stage }: ChangeList,
   ): Promise<readonly Mismatch[]> {
     // Removed files are not checked: there is no content to compare, and older heights keep them.
     const claims = changes.flatMap(({ path, leaf }): Claim[] =>
@@ -165,7 +172,13 @@ export class Witness {
       // Loaded on first use. Most hosts never need it, and it takes longer to load than everything else.
       const { openSource } = await import("../../shared/import/index.ts");
       const source = await openSource({ kind, url: from, known: url, also });
-      return await source.witness(claims, this.#updateContent(claims, scratch));
+      const content = this.#updateContent(claims, scratch);
+      const before = this.#trees && storedRepository(this.#trees, this.#blobs, stage?.name ?? tree);
+      const isRepository =
+        changes.some(({ path }) => isBookkeeping(path)) || (await before?.entry(markerDirectory));
+      if (!before || !isRepository || !source.lookUp) return await source.witness(claims, content);
+      const { witnessRepository } = await import("../../shared/packages/index.ts");
+      return await witnessRepository({ source, kind, changes, content, before });
     } finally {
       await rm(scratch, { recursive: true, force: true });
     }

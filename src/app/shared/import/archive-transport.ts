@@ -4,7 +4,7 @@ import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
 import { currentBandwidth, transferClock } from "../http/index.ts";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
-import { SourceError } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 import type { SourceSsrfGuard } from "./ssrf-guard.ts";
 
 /** Idle timeout, milliseconds. */

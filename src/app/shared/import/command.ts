@@ -2,7 +2,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
-import { SourceError } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 
 const outputBytesMax = 256 * 1024 * 1024;
 /** Characters of the error output that a message quotes, from its end. */

@@ -10,7 +10,7 @@ import {
   TransientError,
 } from "./archive-transport.ts";
 import type { PublishedFile } from "./published-files.ts";
-import { SourceError } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 
 /** Expected properties of a download. */
 export interface ExpectedContent {

@@ -21,9 +21,9 @@ import {
   type Mismatch,
   missingAtSource,
   type Source,
-  SourceError,
   type UpdateContent,
 } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 
 /** Compares the files of a directory with `claims`: content, kind and executable bit. Follows no link. */
 async function witnessFiles(

@@ -10,6 +10,8 @@
 
 export { withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";
+export type { Packument } from "./npm/npm-packument.ts";
+export { tarballName } from "./npm/npm-packument.ts";
 export {
   openSource,
   parseSourceKind,
@@ -18,4 +20,16 @@ export {
   sourceKinds,
 } from "./open.ts";
 export { PublishedFiles } from "./published-files.ts";
-export type { Claim, ImportProgress, Mismatch, Source, UpdateContent } from "./source.ts";
+export type { Project, ProjectFile } from "./pypi/pypi-page.ts";
+export { pageKinds, writePage } from "./pypi/pypi-page.ts";
+export { canonicalVersion, matches, normaliseName, versionOf } from "./pypi/pypi-version.ts";
+export { tryReadPage } from "./pypi/pypi-witness.ts";
+export type {
+  Claim,
+  FetchedPackage,
+  ImportProgress,
+  Mismatch,
+  RegistryPackage,
+  Source,
+  UpdateContent,
+} from "./source.ts";

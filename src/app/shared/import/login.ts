@@ -1,4 +1,5 @@
-import { SourceError, type SourceKind } from "./source.ts";
+import type { SourceKind } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 
 /** User and password of a source. They are sent only to the source, and never appear in a record, message or file. */
 export interface Login {

@@ -7,7 +7,9 @@ import { HttpSource } from "./http/http.ts";
 import type { Login } from "./login.ts";
 import { NpmSource, parsePackageSpecs, readLock } from "./npm/npm.ts";
 import { PypiSource, parseProjectSpecs } from "./pypi/pypi.ts";
-import { type Source, SourceError, type SourceKind, sourceKinds } from "./source.ts";
+import { readPythonLock } from "./pypi/pypi-lock.ts";
+import { type Source, type SourceKind, sourceKinds } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 import { SourceSsrfGuard } from "./ssrf-guard.ts";
 
 export { type SourceKind, sourceKinds };
@@ -28,8 +30,10 @@ export interface SourceSpec {
 export interface SourceOptions extends Partial<AptOptions> {
   /** For npm and pypi: names, each with an optional version. */
   readonly packages?: readonly string[];
-  /** For npm: a package-lock.json, to import all that it installs. */
+  /** For npm and pypi: a lock file, to import all that it installs. */
   readonly lock?: string;
+  /** Reports what a lock file installs from elsewhere. */
+  readonly onNote?: (text: string) => void;
 }
 
 /** Returns the kind with that name. Throws {@link SourceError}. */
@@ -74,8 +78,17 @@ export async function openSource(
         known,
       );
     case "pypi":
-      return new PypiSource(createGuard({ url, login, also }), parseProjectSpecs(packages));
+      return openPypi(createGuard({ url, login, also }), options);
   }
+}
+
+async function openPypi(
+  guard: SourceSsrfGuard,
+  { packages = [], lock, onNote = () => undefined }: SourceOptions,
+): Promise<Source> {
+  const locked = lock === undefined ? [] : await readPythonLock(lock, onNote);
+  const specs = [...packages, ...locked.map(({ name, version }) => `${name}==${version}`)];
+  return new PypiSource(guard, parseProjectSpecs(specs), locked);
 }
 
 function createGuard({

@@ -1,15 +1,9 @@
-import { BoundedMap, CodedError } from "../../../core/base/index.ts";
+import { BoundedMap } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
+import type { Packument } from "./npm/npm-packument.ts";
 import type { PublishedFiles } from "./published-files.ts";
-
-/** An external archive cannot be read, or contradicts its own index. */
-export class SourceError extends CodedError {
-  override readonly name = "SourceError";
-  declare readonly code: "SOURCE";
-  constructor(message = "", options?: ErrorOptions) {
-    super("SOURCE", message, options);
-  }
-}
+import type { Project } from "./pypi/pypi-page.ts";
+import type { SourceError } from "./source-error.ts";
 
 /** Kinds of external archives that a tree can follow. */
 export const sourceKinds = ["dir", "rsync", "http", "apt", "npm", "pypi", "git"] as const;
@@ -47,9 +41,36 @@ interface ImportFilter {
   readonly excludes: (path: string, isDirectory: boolean) => boolean;
 }
 
+/** A package as a registry describes it; without a document if the registry lacks it. */
+export type RegistryPackage = { readonly name: string } & (
+  | { readonly kind: "npm"; readonly packument: Packument | undefined }
+  | { readonly kind: "pypi"; readonly page: Project | undefined }
+);
+
+/** A requested package or version that the registry lacks. */
+export interface Absence {
+  readonly version?: string;
+  readonly error: SourceError;
+}
+
+/** A requested package, with the paths of its fetched files. */
+export type FetchedPackage = RegistryPackage & {
+  readonly files: readonly string[];
+  readonly absences: readonly Absence[];
+};
+
+/** Passes a package to `onPackage`. Without that listener, it throws the first absence. */
+export function reportPackage(fetched: FetchedPackage, { onPackage }: ImportProgress): void {
+  if (onPackage !== undefined) onPackage(fetched);
+  else if (fetched.absences[0] !== undefined) throw fetched.absences[0].error;
+}
+
 /** What a source reports while it fetches, and what it may skip. */
 export interface ImportProgress {
   readonly filter?: ImportFilter;
+  readonly onPackage?: ((fetched: FetchedPackage) => void) | undefined;
+  /** Whether the result is merged into a repository, whose indices replace those of the source. */
+  readonly isAdding?: boolean;
   readonly onFile?: (path: string) => void;
   readonly onBytes?: (bytes: number) => void;
   /** Reports a peculiarity of the archive that the user cannot change. */
@@ -74,6 +95,8 @@ export interface Source {
    * all of it. Paths without a claim are not checked: a tree may follow a part of its source.
    */
   witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]>;
+  /** For a registry: describes one package. Returns `undefined` for an invalid name. */
+  lookUp?(name: string): Promise<RegistryPackage | undefined>;
   /** Called if the result of the last {@link fetch} with this `work` was not published. */
   onNotPublished?(work: string): Promise<void>;
 }

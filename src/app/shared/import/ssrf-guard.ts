@@ -3,7 +3,7 @@ import { isIP } from "node:net";
 import { buildConnector } from "undici";
 import { isPrivateAddress, publicOnlyLookup } from "../http/index.ts";
 import { authorizationOf, type Login } from "./login.ts";
-import { SourceError } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 
 /** Returns `host:port` as used for connections. */
 function hostAndPort({ hostname, port, protocol }: URL | buildConnector.Options): string {

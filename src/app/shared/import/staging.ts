@@ -10,7 +10,7 @@ import {
   PublishedFiles,
   type Validator,
 } from "./published-files.ts";
-import { SourceError } from "./source.ts";
+import { SourceError } from "./source-error.ts";
 
 /** A validator and the identity of its file, which an interrupted import may have replaced since. */
 interface StoredValidator extends Validator {

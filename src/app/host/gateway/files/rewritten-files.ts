@@ -1,10 +1,16 @@
 import { randomBytes } from "node:crypto";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, fromHex, toBase64 } from "../../../../core/base/index.ts";
-import { sha256 } from "../../../../core/crypto/index.ts";
+import { sha256, sha256Text } from "../../../../core/crypto/index.ts";
 import type { DirectoryStore } from "../../../../core/mirror/index.ts";
 import { FairLimiter, runInSlices } from "../../../shared/async/index.ts";
 import { readAll } from "../../../shared/http/index.ts";
+import {
+  parseLeniently,
+  pointTarballs,
+  tarballsIn,
+  withoutFiles,
+} from "../../../shared/repository-layout/index.ts";
 import { clientOf, waitForFairShare } from "../limits/fair-share.ts";
 import { baseUrlFor } from "../references.ts";
 import { isFresh } from "./preconditions.ts";
@@ -15,7 +21,7 @@ import { readerFor } from "./tree-host.ts";
  * Files that are rewritten for some clients, because the URLs in them must point to the server that the client used. A
  * packument is npm's document of a package's versions.
  */
-export type RewriteKind = "packument" | "cargo-config";
+export type RewriteKind = "packument" | "python-page" | "cargo-config";
 
 const rewriteBytesMax = 64 * 1024 * 1024;
 
@@ -44,6 +50,8 @@ export interface RewrittenFile {
   readonly directory: string;
   /** The directory `-` beside the file, where npm registries keep tarballs; `undefined` if there is none. */
   readonly tarballs: Digest | undefined;
+  /** The files that a waiting period leaves out of an index. */
+  readonly withdrawn: readonly string[];
 }
 
 /**
@@ -57,7 +65,7 @@ export async function sendRewritten(
   const base = baseUrlFor(host, request);
   // Clients that verify need the stored file, so only Cargo itself gets the rewritten `config.json`.
   const isApplicable =
-    file.view === "packument" || /^cargo\b/.test(request.headers["user-agent"] ?? "");
+    file.view !== "cargo-config" || /^cargo\b/.test(request.headers["user-agent"] ?? "");
   if (
     !isApplicable ||
     base === undefined ||
@@ -77,7 +85,7 @@ export async function sendRewritten(
   };
   const directory = `${base}${file.directory}`;
   const text =
-    file.view === "packument"
+    file.view !== "cargo-config"
       ? await packuments.fill(file, directory, {
           directories: host.archive.directories,
           read,
@@ -129,17 +137,19 @@ class Packuments {
   #length = 0;
 
   async fill(file: RewrittenFile, directory: string, source: Source): Promise<string | undefined> {
-    const key = `${file.digest} ${file.tarballs}`;
+    const key = `${file.digest} ${file.view} ${file.tarballs} ${sha256Text(file.withdrawn.join("/"))}`;
     const template = await (this.#templates.get(key) ?? this.#build(key, file, source));
     // All requests that waited for the template would otherwise fill it in at once.
     await waitForFairShare(source.request);
     return template?.replaceAll(placeholder, () => directory);
   }
 
-  #build(key: string, { tarballs }: RewrittenFile, source: Source): Promise<string | undefined> {
+  #build(key: string, file: RewrittenFile, source: Source): Promise<string | undefined> {
     const template = this.#limiter.run(clientOf(source.request), async () => {
       const stored = await source.read();
-      if (stored !== undefined) return rewritePackument(stored, source.directories, tarballs);
+      if (stored !== undefined && file.view === "python-page")
+        return withoutFiles(stored, new Set(file.withdrawn));
+      if (stored !== undefined) return rewritePackument(stored, source.directories, file);
       this.#templates.delete(key);
       return undefined;
     });
@@ -163,30 +173,6 @@ class Packuments {
 
 const packuments = new Packuments();
 
-function parseObject(text: string): object {
-  try {
-    const json: unknown = JSON.parse(text);
-    return typeof json === "object" && json !== null ? json : {};
-  } catch {
-    return {};
-  }
-}
-
-/** The part of a packument that describes one tarball. */
-interface Dist {
-  tarball?: unknown;
-}
-
-/** Returns the file names of all tarballs in a packument. */
-function tarballNames(versions: object): ReadonlyMap<Dist, string> {
-  const names = new Map<Dist, string>();
-  for (const version of Object.values(versions)) {
-    const { dist } = (version ?? {}) as { readonly dist?: Dist };
-    if (typeof dist?.tarball === "string") names.set(dist, dist.tarball.replace(/^.*\//, ""));
-  }
-  return names;
-}
-
 /**
  * Points the URLs of tarballs to this host if `tarballs` has them. Returns `undefined` if the text is not a packument.
  * Throws MissingNodeError.
@@ -194,16 +180,19 @@ function tarballNames(versions: object): ReadonlyMap<Dist, string> {
 async function rewritePackument(
   text: string,
   directories: DirectoryStore,
-  tarballs: Digest | undefined,
+  { tarballs, withdrawn }: RewrittenFile,
 ): Promise<string | undefined> {
-  const packument: { readonly versions?: unknown } = parseObject(text);
+  const packument = parseLeniently(text);
   const { versions } = packument;
   if (typeof versions !== "object" || versions === null) return undefined;
-  const names = tarballNames(versions);
-  const localTarballs = await runInSlices(directories.getMany(tarballs, names.values()));
-  for (const [dist, name] of names)
-    if (localTarballs.get(name)?.kind === "file")
-      dist.tarball = `${placeholder}-/${encodeURIComponent(name)}`;
+  const local = await runInSlices(directories.getMany(tarballs, tarballsIn(packument)));
+  const omitted = new Set(withdrawn);
+  pointTarballs(packument, (name) => {
+    if (omitted.has(name)) return "omit";
+    return local.get(name)?.kind === "file"
+      ? `${placeholder}-/${encodeURIComponent(name)}`
+      : undefined;
+  });
   return JSON.stringify(packument);
 }
 
@@ -216,7 +205,7 @@ async function rewriteCargoConfig(
   read: Source["read"],
 ): Promise<string | undefined> {
   const stored = size <= configBytesMax ? await read() : undefined;
-  const json: { readonly dl?: unknown } = stored === undefined ? {} : parseObject(stored);
+  const json: { readonly dl?: unknown } = stored === undefined ? {} : parseLeniently(stored);
   const { dl } = json;
   if (typeof dl !== "string" || !/^\.{0,2}\//.test(dl)) return undefined;
   // Cargo's own placeholders, such as `{crate}`, must stay unescaped.

@@ -1,12 +1,14 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, limits } from "../../../../core/base/index.ts";
+import type { ClientUsage } from "../../../shared/repository-layout/index.ts";
+import { describeUsage } from "../../../shared/repository-layout/index.ts";
 import { clientOf, runFairly } from "../limits/fair-share.ts";
 import { directoryPage, type ListedDirectory } from "../pages/listing.ts";
 import { pagePolicy } from "../pages/page.ts";
 import { verifiedLinks } from "../pages/verified-links.ts";
-import { downloadLink } from "../references.ts";
+import { baseUrlFor, downloadLink } from "../references.ts";
 import { traceNameIn } from "./archive-trace.ts";
-import { cacheControlFor } from "./file-headers.ts";
+import { cacheControlFor, urlPath } from "./file-headers.ts";
 import type { ListingPage, PageQuery } from "./listings.ts";
 import type { PathContext } from "./request-context.ts";
 import type { TreeLocation } from "./tree-location.ts";
@@ -50,15 +52,32 @@ export async function serveDirectory(
   return sendListing(context, location, {
     ...listing,
     ...dates,
+    usage: await usageOf(context, location),
     generated: traceNameIn(host, location, names),
     find: query.find,
+  });
+}
+
+/** A repository has few suites and components. */
+const usageNamesMax = 256;
+
+async function usageOf(
+  { host, request, path }: PathContext,
+  { record, tree, names }: TreeLocation,
+): Promise<readonly ClientUsage[]> {
+  const base = baseUrlFor(host, request);
+  if (base === undefined) return [];
+  return describeUsage(base + urlPath(path.split("/").filter(Boolean)), tree, async (below) => {
+    const entry = host.archive.entry(record, tree, [...names, ...below.split("/")]);
+    const isSmall = entry?.kind === "directory" && entry.count <= usageNamesMax;
+    return isSmall ? host.archive.directories.list(entry.root).map(({ name }) => name) : [];
   });
 }
 
 async function sendListing(
   { host, request, reply, path, pages }: PathContext,
   location: TreeLocation,
-  listing: ListingPage & Pick<ListedDirectory, "find" | "changedMs" | "generated">,
+  listing: ListingPage & Pick<ListedDirectory, "find" | "changedMs" | "generated" | "usage">,
 ): Promise<FastifyReply> {
   const { height, tsMs } = location.record;
   const names = path.split("/").filter((name) => name !== "");

@@ -32,6 +32,7 @@ import { sendFile, withHotCache } from "./send-file.ts";
 import { serveDirectory, serveTrees } from "./send-listing.ts";
 import type { ResponseSigner, TreeHost } from "./tree-host.ts";
 import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-location.ts";
+import { findWithdrawn } from "./withdrawn-versions.ts";
 import { refuseIfWithheld, sendNotices } from "./withheld.ts";
 
 /** Serves trees over HTTP: `/TREE/path` is the newest state, `/@HEIGHT/TREE/path` an earlier one. */
@@ -261,27 +262,35 @@ async function serveFile(
     ...negotiated,
     ...oci,
   };
-  const rewritten = describeRewrite(context, location, file, type);
+  const rewritten = await describeRewrite(context, location, file, type);
   const fields = { file, height, isDirect, isOci, headers, tree: location.tree, path: treePath };
   const response = { ...fields, ...(rewritten === undefined ? {} : { rewritten }) };
   if (key.length <= keyLengthMax && isFixedByHeight(location)) responses.set(key, response);
   return sendFile(context, response);
 }
 
-function describeRewrite(
-  { host, path }: PathContext,
-  { names, tree, record, isPinned }: TreeLocation,
+async function describeRewrite(
+  context: PathContext,
+  location: TreeLocation,
   leaf: File,
   type: string | undefined,
-): RewrittenFile | undefined {
-  const view = rewriteKindFor(names, type);
+): Promise<RewrittenFile | undefined> {
+  const { host, path } = context;
+  const { names, tree, record, isPinned, delayed, hasSlash } = location;
+  const isIndex = hasSlash || type !== undefined;
+  const isPython = names.at(-3) === "simple";
+  const withdrawn =
+    delayed && isIndex && host.blobs.has(leaf.digest)
+      ? await findWithdrawn(context, location, isPython)
+      : [];
+  const view = isPython && withdrawn.length > 0 ? "python-page" : rewriteKindFor(names, type);
   if (view === undefined) return undefined;
   const parentNames = names.slice(0, -1);
   const [pin = ""] = isPinned ? path.replace(/^\//, "").split("/") : [];
   const directory = `${urlPath([...(isPinned ? [pin] : []), tree, ...parentNames])}/`;
   const sibling = host.archive.entry(record, tree, [...parentNames, "-"]);
   const tarballs = sibling?.kind === "directory" ? sibling.root : undefined;
-  return { view, leaf, digest: leaf.digest, size: leaf.size, directory, tarballs };
+  return { view, leaf, digest: leaf.digest, size: leaf.size, directory, tarballs, withdrawn };
 }
 
 /** Whether a URL means the same for as long as the served height does. */

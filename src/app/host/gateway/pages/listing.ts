@@ -1,6 +1,7 @@
 import { shellQuote } from "../../../../core/base/index.ts";
 import type { NamedEntry } from "../../../../core/mirror/index.ts";
 import { consoleRoute } from "../../../shared/api/index.ts";
+import type { ClientUsage } from "../../../shared/repository-layout/index.ts";
 import type { ListingPage } from "../files/listings.ts";
 import { dateText, escapeHtml, htmlPage } from "./page.ts";
 import { type VerifiedLinks, verifiedAttribute, verifiedNote } from "./verified-links.ts";
@@ -51,6 +52,8 @@ export interface ListedDirectory extends ListingPage {
   /** A file that the host generates in this directory, unless the tree has it. */
   readonly generated?: string | undefined;
   readonly changedMs?: ChangedMs;
+  /** For a package repository. */
+  readonly usage?: readonly ClientUsage[];
 }
 
 /** Returns the HTML listing of a directory. It works without script. */
@@ -75,12 +78,15 @@ export function directoryPage(page: ListedDirectory): string {
     moniker: escapeHtml(moniker),
     up: rootHref,
     body: `<div class="head"><h1>${breadcrumbs(names)}</h1>${searchField(page)}</div>
-<details><summary>${isRoot ? "Verify these files" : "Download and verify these files"}</summary>${intro}${howToInstall}</details>${page.verified ? verifiedNote(page.verified, rootHref) : ""}
+${(page.usage ?? []).map(usageSection).join("")}<details><summary>${isRoot ? "Verify these files" : "Download and verify these files"}</summary>${intro}${howToInstall}</details>${page.verified ? verifiedNote(page.verified, rootHref) : ""}
 <table class="files"><thead><tr><th aria-sort="ascending">Name</th><th class="n">Size</th><th class="n">Last modified (UTC)</th></tr></thead>
 <tbody>${parent}${rows}${generatedRow(page)}</tbody></table>
 ${footer(page, rootHref)}`,
   });
 }
+
+const usageSection = ({ client, lines }: ClientUsage): string =>
+  `<details><summary>Install with ${client}</summary>${lines.map((line) => `<p><kbd>${escapeHtml(line)}</kbd></p>`).join("")}</details>`;
 
 function generatedRow({ generated: name, entries, find }: ListedDirectory): string {
   if (name === undefined || find !== "" || entries.some((entry) => entry.name === name)) return "";

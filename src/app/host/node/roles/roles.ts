@@ -84,12 +84,13 @@ export async function openWriter(
       {},
       "guard or log cannot vouch for what was signed: following until it is safe to sign",
     );
-  const writer = new Writer(storage, {
+  const trees = { directories: storage.archive.directories, root: () => writer.state.trees };
+  const writer: Writer = new Writer(storage, {
     self,
     verifier,
     machine: writerMachine({ host, storage }, { self, recovery, keys }),
     recovered: unorderedUpdates(network, recovery.records),
-    witness: new Witness({ config, store, dataDirectory, log }),
+    witness: new Witness({ config, store, dataDirectory, log, trees }),
     connect: (target) => openLinks(linkOptions({ host, storage }, self, target)),
   });
   const deps = { ...storage, config, neighbours, nodeKey, verifier, writer };

@@ -1,5 +1,6 @@
 import type { ExpectedContent } from "../http/archive-client.ts";
-import { type ImportProgress, SourceError } from "../source.ts";
+import type { ImportProgress } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import type { AptOptions } from "./apt-options.ts";
 import { fieldOf, linesOf, type Stanza, stanzasOf, wordsOf } from "./deb822.ts";
 

@@ -2,7 +2,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { messageOf } from "../../../../core/base/index.ts";
 import { run } from "../command.ts";
-import { SourceError } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 
 /** Files of a signed suite: one with the signature inside, or a text and its signature. */
 export type SignedRelease =

@@ -7,7 +7,8 @@ import {
   type ExpectedContent,
   urlBelow,
 } from "../http/archive-client.ts";
-import { forEachFailFast, type ImportProgress, SourceError } from "../source.ts";
+import { forEachFailFast, type ImportProgress } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import type { Staging } from "../staging.ts";
 import {
   compressionSuffixes,

@@ -1,12 +1,7 @@
 import { ArchiveClient, urlBelow } from "../http/archive-client.ts";
 import type { PublishedFiles } from "../published-files.ts";
-import {
-  type Claim,
-  type ImportProgress,
-  type Mismatch,
-  type Source,
-  SourceError,
-} from "../source.ts";
+import type { Claim, ImportProgress, Mismatch, Source } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import { forgetLastImport, keepEarlierIndices } from "./apt-by-hash.ts";

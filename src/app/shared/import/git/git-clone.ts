@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { messageOf } from "../../../../core/base/index.ts";
 import { run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
-import { SourceError } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import { listPacks, packsToMerge } from "./git-packs.ts";
 
 /**

@@ -14,10 +14,10 @@ import {
   type Mismatch,
   missingAtSource,
   type Source,
-  SourceError,
   type UpdateContent,
   unexpectedPath,
 } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import { prune } from "../staging.ts";
 import {
   checkPack,

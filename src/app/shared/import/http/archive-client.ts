@@ -28,9 +28,9 @@ import {
   type ImportProgress,
   type Mismatch,
   missingAtSource,
-  SourceError,
   unexpectedPath,
 } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
 

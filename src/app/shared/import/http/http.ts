@@ -8,8 +8,8 @@ import {
   type ImportProgress,
   type Mismatch,
   type Source,
-  SourceError,
 } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import {

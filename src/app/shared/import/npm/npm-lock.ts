@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
 import { decodeTextFile } from "../../../../core/base/index.ts";
-import { SourceError } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 
 /**
  * A version, with the hashes that a lock file gives; or, for a package from outside the registry, its kind of origin.

@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from "node:util";
-import semver from "semver";
 import ssri from "ssri";
 import * as v from "valibot";
-import { SourceError } from "../source.ts";
+import { newestOf } from "../../repository-layout/index.ts";
+import { SourceError } from "../source-error.ts";
 
 /** The listed keys come first in the published JSON, in this order. Writers of earlier releases expect that. */
 const manifestSchema = v.looseObject({
@@ -73,12 +73,6 @@ export function selectVersions(upstream: Packument, versions: ReadonlySet<string
     ),
     ...(upstream.time && { time: select(upstream.time, (_, version) => versions.has(version)) }),
   };
-}
-
-/** Returns the newest version. A pre-release counts only if there is nothing else. */
-function newestOf(versions: Iterable<string>): string | undefined {
-  const valid = [...versions].filter((version) => semver.valid(version, true) !== null);
-  return semver.maxSatisfying(valid, "*", true) ?? semver.rsort(valid, true)[0];
 }
 
 /** Whether a published packument is a subset of the registry's: it has no other field, and no field twice. */

@@ -3,6 +3,7 @@ import { stat } from "node:fs/promises";
 import ssri from "ssri";
 import { ArchiveClient, concurrentRequestsMax } from "../http/archive-client.ts";
 import type { PublishedFiles } from "../published-files.ts";
+import type { Absence, FetchedPackage, RegistryPackage } from "../source.ts";
 import {
   type Claim,
   contentMismatch,
@@ -11,11 +12,12 @@ import {
   type Mismatch,
   memoise,
   missingAtSource,
+  reportPackage,
   type Source,
-  SourceError,
   type UpdateContent,
   unexpectedPath,
 } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import type { PackageRequest, Selection } from "./npm-lock.ts";
@@ -93,8 +95,17 @@ export class NpmSource implements Source {
           return progress.onNote?.(
             `left out, since the lock file has it from ${versions[0]?.host}: ${name}`,
           );
-        if (upstream === undefined) throw new SourceError(`${this.#url} has no package ${name}`);
-        await fetchPackage({ web, staging, progress }, { name, upstream, requests: versions });
+        const fetched =
+          upstream === undefined
+            ? {
+                files: [],
+                absences: [{ error: new SourceError(`${this.#url} has no package ${name}`) }],
+              }
+            : await fetchPackage(
+                { web, staging, progress },
+                { name, upstream, requests: versions },
+              );
+        reportPackage({ kind: "npm", name, packument: upstream, ...fetched }, progress);
       });
       return await staging.finish();
     } finally {
@@ -119,6 +130,16 @@ export class NpmSource implements Source {
       return [version, { ...manifest, dist: { ...manifest.dist, tarball: url } }];
     });
     return { ...upstream, versions: Object.fromEntries(versions) };
+  }
+
+  async lookUp(name: string): Promise<RegistryPackage | undefined> {
+    if (!isPackageName(name)) return undefined;
+    const web = new ArchiveClient(this.#guard);
+    try {
+      return { kind: "npm", name, packument: await this.#fetchPackument(web, name) };
+    } finally {
+      await web.close();
+    }
   }
 
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
@@ -210,37 +231,42 @@ interface PackageSelection {
 async function fetchPackage(
   context: ImportContext,
   { name, upstream, requests }: PackageSelection,
-): Promise<void> {
-  const fetched = new Set<string>();
-  for (const [version, locked] of resolveVersions({ name, upstream, requests })) {
+): Promise<Pick<FetchedPackage, "files" | "absences">> {
+  const fetched = new Map<string, string>();
+  const absences: Absence[] = [];
+  for (const [version, locked] of resolveVersions({ name, upstream, requests }, absences)) {
     const manifest = upstream.versions[version];
     if (manifest === undefined) continue;
     const path = `${name}/-/${tarballName(upstream.name, version, manifest.dist.tarball)}`;
     const hashes = [integrityOf(manifest), ...locked].filter((hash) => hash !== undefined);
     if (await fetchTarball(context, { url: manifest.dist.tarball, path, hashes }))
-      fetched.add(version);
+      fetched.set(version, path);
   }
-  if (fetched.size === 0) return;
-  const reduced = selectVersions(upstream, fetched);
+  if (fetched.size === 0) return { files: [], absences };
+  const reduced = selectVersions(upstream, new Set(fetched.keys()));
   const [latest, upstreamLatest] = [reduced, upstream].map(
     (packument) => packument["dist-tags"]["latest"],
   );
-  if (latest !== upstreamLatest)
+  if (latest !== upstreamLatest && context.progress.isAdding !== true)
     context.progress.onNote?.(
       `${name}: latest points to ${latest} in this mirror, since ${upstreamLatest ?? "none"} is left out`,
     );
   await context.staging.writeText(`${name}/index.json`, JSON.stringify(reduced));
+  return { files: [...fetched.values()], absences };
 }
 
-/** Returns the chosen versions, with the hashes of lock files. Throws {@link SourceError} if the registry lacks one. */
-function resolveVersions({
-  name,
-  upstream,
-  requests,
-}: PackageSelection): ReadonlyMap<string, readonly string[]> {
+/** Returns the chosen versions, with the hashes of lock files. Adds those that the registry lacks to `absences`. */
+function resolveVersions(
+  { name, upstream, requests }: PackageSelection,
+  absences: Absence[],
+): ReadonlyMap<string, readonly string[]> {
   const available = Object.keys(upstream.versions);
   if (available.length === 0)
-    throw new SourceError(`the registry has no version of ${name}; it may have been unpublished`);
+    absences.push({
+      error: new SourceError(
+        `the registry has no version of ${name}; it may have been unpublished`,
+      ),
+    });
   if (requests.length === 0) return new Map(available.map((version) => [version, []]));
   const versions = new Map<string, readonly string[]>();
   for (const { version: requested, integrity } of requests) {
@@ -248,9 +274,11 @@ function resolveVersions({
     const version = (Object.hasOwn(tags, requested) ? tags[requested] : undefined) ?? requested;
     if (!Object.hasOwn(upstream.versions, version)) {
       const last = available.slice(-listedMax).join(", ");
-      throw new SourceError(
+      const error = new SourceError(
         `there is no ${name}@${requested}; the registry has, for example, ${last}`,
       );
+      absences.push({ version, error });
+      continue;
     }
     const locked = integrity === undefined ? [] : [integrity];
     versions.set(version, [...(versions.get(version) ?? []), ...locked]);

@@ -2,7 +2,7 @@ import { Parser } from "htmlparser2";
 import * as v from "valibot";
 import { limits } from "../../../../core/base/index.ts";
 import { nameFault } from "../../../../core/mirror/index.ts";
-import { SourceError } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 
 /** Name of a hash function → digest in hexadecimal digits. */
 type Hashes = Readonly<Record<string, string>>;

@@ -77,3 +77,12 @@ export function versionOf(filename: string, project: string): string {
   const rest = stem.replace(new RegExp(`^${project.replaceAll("-", "[-_.]+")}-`, "i"), "");
   return filename.endsWith(".whl") ? (rest.split("-", 1)[0] ?? "") : rest.replace(platform, "");
 }
+
+/** Normalises a name as in PEP 503. */
+export const normaliseName = (name: string): string => name.toLowerCase().replace(/[-_.]+/g, "-");
+
+/** Equal for all spellings of one version. */
+export function canonicalVersion(text: string): string {
+  const { version, local = "" } = normalise(text);
+  return `${version}+${local}`;
+}

@@ -1,4 +1,4 @@
-import { SourceError } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import { type PageKind, type Project, type ProjectFile, readPage, writePage } from "./pypi-page.ts";
 
 /** A page as the upstream index serves it. */
@@ -33,7 +33,8 @@ export function matchesUpstream(
   );
 }
 
-function tryReadPage(kind: PageKind, text: string): Project | undefined {
+/** Reads a page of a tree. Returns `undefined` if it is malformed. */
+export function tryReadPage(kind: PageKind, text: string): Project | undefined {
   try {
     return readPage(kind, text, "http://here/simple/name/");
   } catch (error) {

@@ -5,6 +5,7 @@ import {
   type ExpectedContent,
 } from "../http/archive-client.ts";
 import type { PublishedFiles } from "../published-files.ts";
+import type { Absence, RegistryPackage } from "../source.ts";
 import {
   type Claim,
   contentMismatch,
@@ -13,15 +14,18 @@ import {
   type Mismatch,
   memoise,
   missingAtSource,
+  reportPackage,
   type Source,
-  SourceError,
   type UpdateContent,
   unexpectedPath,
 } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
+import type { LockedProject } from "./pypi-lock.ts";
+import { withLockedFiles } from "./pypi-lock.ts";
 import { type Project, type ProjectFile, pageKinds, readPage, writePage } from "./pypi-page.ts";
-import { isRelease, matches, versionOf } from "./pypi-version.ts";
+import { isRelease, matches, normaliseName, versionOf } from "./pypi-version.ts";
 import { matchesUpstream, type UpstreamPage } from "./pypi-witness.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
@@ -39,9 +43,6 @@ const listedMax = 10;
 
 /** Project name → versions; an empty set means all versions. */
 export type Projects = ReadonlyMap<string, ReadonlySet<string>>;
-
-/** Normalises a name as in PEP 503. */
-const normaliseName = (name: string): string => name.toLowerCase().replace(/[-_.]+/g, "-");
 
 /** Parses `name` and `name==version`, including such lines of a requirements file. */
 export function parseProjectSpecs(specs: readonly string[]): Projects {
@@ -71,9 +72,12 @@ export class PypiSource implements Source {
   readonly #guard: SourceSsrfGuard;
   readonly #url: string;
   readonly #projects: Projects;
+  /** Bound: one lock file. */
+  readonly #locked: readonly LockedProject[];
 
   /** `guard.url` is the URL of the simple API, as for pip's `--index-url`. */
-  constructor(guard: SourceSsrfGuard, projects: Projects) {
+  constructor(guard: SourceSsrfGuard, projects: Projects, locked: readonly LockedProject[] = []) {
+    this.#locked = locked;
     this.#guard = guard;
     this.#url = guard.url.replace(/\/+$/, "");
     this.#projects = projects;
@@ -81,15 +85,29 @@ export class PypiSource implements Source {
 
   async fetch(work: string, progress: ImportProgress, published?: PublishedFiles): Promise<string> {
     if (this.#projects.size === 0)
-      throw new SourceError("no projects were selected; use --package NAME[==VERSION] …");
+      throw new SourceError(
+        "no projects were selected; use --package NAME[==VERSION] …, or --lock requirements.txt",
+      );
     const web = new ArchiveClient(this.#guard, progress);
     try {
       const staging = await Staging.open(work, published);
       await forEachFailFast(this.#projects, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchProjectPage(web, name);
-        if (upstream === undefined) throw new SourceError(`${this.#url} has no project ${name}`);
-        const selected = selectVersions(upstream, { name, versions, index: this.#url });
-        await fetchProject({ web, staging, progress }, name, selected);
+        const absences: Absence[] = upstream
+          ? []
+          : [{ error: new SourceError(`${this.#url} has no project ${name}`) }];
+        const selected =
+          upstream && selectVersions(upstream, { name, versions, index: this.#url }, absences);
+        const isGone =
+          selected === undefined || (absences.length > 0 && selected.files.length === 0);
+        const files = isGone
+          ? []
+          : await fetchProject(
+              { web, staging, progress },
+              name,
+              withLockedFiles(name, selected, this.#locked),
+            );
+        reportPackage({ kind: "pypi", name, page: upstream, files, absences }, progress);
       });
       return await staging.finish();
     } finally {
@@ -116,6 +134,16 @@ export class PypiSource implements Source {
       files: [...files.values()],
       invalid: project.invalid.filter(isListed),
     };
+  }
+
+  async lookUp(name: string): Promise<RegistryPackage | undefined> {
+    if (!/^[a-z0-9-]+$/.test(name)) return undefined;
+    const web = new ArchiveClient(this.#guard);
+    try {
+      return { kind: "pypi", name, page: await this.#fetchProjectPage(web, name) };
+    } finally {
+      await web.close();
+    }
   }
 
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
@@ -153,7 +181,7 @@ function extraBytesMax({ kind, files }: UpstreamPage): number {
   return kind === "html" ? files.length * extraBytesPerFileMax : 0;
 }
 
-/** Reduces a page to the requested versions. Throws {@link SourceError} if one of them has no files. */
+/** Reduces a page to the requested versions. Adds those that have no files to `absences`. */
 function selectVersions(
   upstream: Project,
   {
@@ -161,13 +189,16 @@ function selectVersions(
     versions,
     index,
   }: { readonly name: string; readonly versions: ReadonlySet<string>; readonly index: string },
+  absences: Absence[],
 ): Project {
   // Indices withhold the files of a quarantined project, and so must we.
   if (upstream.status?.status === "quarantined") return upstream;
   if (upstream.files.length + upstream.invalid.length === 0)
-    throw new SourceError(
-      `${index}/${name}/ lists no files; the address must be the one for pip's --index-url, such as https://pypi.org/simple`,
-    );
+    absences.push({
+      error: new SourceError(
+        `${index}/${name}/ lists no files; the address must be the one for pip's --index-url, such as https://pypi.org/simple`,
+      ),
+    });
   if (versions.size === 0) return upstream;
   const requested = [...versions];
   const isRequested = ({ filename }: { readonly filename: string }): boolean =>
@@ -179,15 +210,16 @@ function selectVersions(
   const available = [...selected.files, ...selected.invalid].map(({ filename }) =>
     versionOf(filename, name),
   );
-  const absent = requested.find(
+  const absent = requested.filter(
     (version) => !available.some((candidate) => matches(candidate, version)),
   );
-  if (absent !== undefined) {
+  for (const version of absent) {
     const others = new Set(upstream.files.map(({ filename }) => versionOf(filename, name)));
     const last = [...others].slice(-listedMax).join(", ");
-    throw new SourceError(
-      `${index} has no files of ${name}==${absent}; it has, for example, ${last}`,
+    const error = new SourceError(
+      `${index} has no files of ${name}==${version}; it has, for example, ${last}`,
     );
+    absences.push({ version, error });
   }
   const listedVersions = upstream.versions?.filter((candidate) =>
     requested.some((version) => matches(candidate, version)),
@@ -199,7 +231,7 @@ async function fetchProject(
   context: ImportContext,
   name: string,
   selected: Project,
-): Promise<void> {
+): Promise<readonly string[]> {
   const { onNote, onOmitted } = context.progress;
   const { status, invalid } = selected;
   if (status !== undefined && status.status !== "active")
@@ -218,6 +250,7 @@ async function fetchProject(
     const page = writePage(kind, name, { ...selected, versions, files });
     await context.staging.writeText(`simple/${name}/index.${kind}`, page);
   }
+  return files.map(({ filename }) => `files/${name}/${filename}`);
 }
 
 /** Fetches a file and its metadata. Returns its entry for our page, `undefined` if it does not exist. */

@@ -3,7 +3,8 @@ import { mkdir, rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { currentBandwidth } from "../../http/index.ts";
 import { run, transferHoursMax } from "../command.ts";
-import { type ImportProgress, SourceError } from "../source.ts";
+import type { ImportProgress } from "../source.ts";
+import { SourceError } from "../source-error.ts";
 import { isTemporary, temporaryDirectories, temporaryPattern } from "./rsync-temporary.ts";
 
 /** Exit code of rsync for a partial transfer, for example because files are missing. */

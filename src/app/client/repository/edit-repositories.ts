@@ -1,0 +1,130 @@
+// Lets `rm` and `rollback` keep the indices of the repositories that they touch right.
+
+import { CodedError, defined } from "../../../core/base/index.ts";
+import { formatOfPath } from "../../shared/packages/index.ts";
+import { isBookkeeping, markerDirectory } from "../../shared/repository-layout/index.ts";
+import type { Compare, Remote, Sink, TreeAddress } from "../changes/index.ts";
+import { compareCopy, compareRemoval, fetchHeadAt } from "../changes/index.ts";
+import type { FilterRule } from "../local/index.ts";
+import { excludedBy, Spool } from "../local/index.ts";
+import type { OrderedDifference } from "../publish/index.ts";
+import { ChangeSet } from "./change-set.ts";
+import { type ManagedPath, ManagedPaths } from "./managed-paths.ts";
+import { RepositoryEdit } from "./repository-edit.ts";
+import { findRepository, RepositoryFiles } from "./repository-files.ts";
+import { Rollback } from "./rollback.ts";
+
+/** The differences that a command would make in a repository, by their paths in it. */
+type Differences = ReadonlyMap<string, OrderedDifference>;
+
+/** Passes the differences inside each repository to `handle`, and all others on. */
+function splitting(
+  compare: Compare,
+  handle: (
+    edit: RepositoryEdit,
+    differences: Differences,
+    context: { readonly remote: Remote; readonly into: Sink },
+  ) => Promise<void>,
+): Compare {
+  return ChangeSet.comparing(async (changes, remote, options) => {
+    const all = new Spool<OrderedDifference>();
+    const groups = new Map<string, Map<string, OrderedDifference>>();
+    try {
+      const compared = await compare(remote, { ...options, into: all });
+      const tree = new RepositoryFiles({ ...remote, head: await remote.head, directory: "" });
+      for (const difference of all) {
+        const found = await findRepository(tree, difference.path);
+        if (found === undefined) options.into.push(difference);
+        else
+          groups.set(
+            found.directory,
+            (groups.get(found.directory) ?? new Map()).set(found.path, difference),
+          );
+      }
+      for (const [directory, differences] of groups) {
+        const edit = await RepositoryEdit.open(remote, directory, changes);
+        await edit.prepare([...differences.keys()].filter(formatOfPath));
+        await handle(edit, differences, { remote, into: options.into });
+        await edit.finish();
+      }
+      return compared;
+    } finally {
+      all.close();
+    }
+  });
+}
+
+/** Returns the managed paths, and passes the other differences on. */
+async function selectManaged(
+  differences: Iterable<readonly [string, OrderedDifference]>,
+  paths: ManagedPaths,
+  into: Sink,
+): Promise<ReadonlyMap<string, ManagedPath>> {
+  const managed = new Map<string, ManagedPath>();
+  for (const [path, difference] of differences) {
+    const found = await paths.describe(path);
+    if (found === undefined) into.push(difference);
+    else managed.set(path, found);
+  }
+  return managed;
+}
+
+/** Removes paths. A package also leaves its indices, unless its whole repository goes. Throws USAGE for a part of an index. */
+export function compareRemovalWithIndices(addresses: readonly TreeAddress[]): Compare {
+  const named = new Set(addresses.map(({ path }) => path));
+  return splitting(compareRemoval(addresses), async (edit, differences, { into }) => {
+    const endsRepository = (await edit.list(markerDirectory)).every((name) =>
+      differences.has(`${markerDirectory}/${name}`),
+    );
+    const managed = await selectManaged(
+      differences,
+      endsRepository ? new ManagedPaths() : new ManagedPaths(edit.files),
+      into,
+    );
+    const indices = [...managed].filter(([, { entryPoint }]) => entryPoint !== undefined);
+    for (const [path, { entryPoint = "" }] of indices) {
+      if (!differences.has(entryPoint) || named.has(edit.files.inTree(path)))
+        throw partOfIndex(path);
+      await edit.drop(path);
+    }
+    const packages = [...managed].filter(([, { entryPoint }]) => entryPoint === undefined);
+    for (const [path] of packages) await edit.remove(path);
+  });
+}
+
+/** Restores a path from a height or a snapshot. Indices get their old entries, with a current date. */
+export function compareRollback(
+  to: TreeAddress,
+  at: string,
+  rules: readonly FilterRule[] | undefined,
+): Compare {
+  const excludes = excludedBy(rules);
+  const prefix = to.path === "" ? "" : `${to.path}/`;
+  const isExcluded = (path: string): boolean =>
+    path.startsWith(prefix) && excludes(path.slice(prefix.length), false);
+  return splitting(
+    compareCopy({ ...to, at }, { ...to, isExact: true }),
+    async (edit, differences, { remote, into }) => {
+      const newest = defined(edit.files.place.head, "a repository exists in some state");
+      const old = new RepositoryFiles({
+        ...edit.files.place,
+        head: await fetchHeadAt(remote.client, newest, at),
+      });
+      const managed = await selectManaged(
+        [...differences].filter(([path]) => !isBookkeeping(path)),
+        new ManagedPaths(edit.files, old),
+        into,
+      );
+      await new Rollback(edit, old, remote.warn).run(managed, (path) =>
+        isExcluded(edit.files.inTree(path)),
+      );
+    },
+  );
+}
+
+function partOfIndex(path: string): CodedError {
+  return new CodedError(
+    "USAGE",
+    `${JSON.stringify(path)} is part of an index; remove packages, or the directory of a whole suite`,
+  );
+}

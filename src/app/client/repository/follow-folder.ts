@@ -1,0 +1,224 @@
+import { basename, join } from "node:path";
+import {
+  BoundedMap,
+  CodedError,
+  codeOf,
+  compareText,
+  hasCode,
+  messageOf,
+} from "../../../core/base/index.ts";
+import { sha256Text } from "../../../core/crypto/index.ts";
+import type { Leaf } from "../../../core/mirror/index.ts";
+import { foreignIndexError, formatOfName, formatOfPath } from "../../shared/packages/index.ts";
+import {
+  isBookkeeping,
+  keyFileName,
+  markerDirectory,
+} from "../../shared/repository-layout/index.ts";
+import type {
+  Compare,
+  Compared,
+  CompareOptions,
+  ImportHooks,
+  Remote,
+  Warn,
+} from "../changes/index.ts";
+import { compareDirectory } from "../changes/index.ts";
+import { warnOnce } from "../local/index.ts";
+import type { OrderedDifference } from "../publish/index.ts";
+import { type LocalPackage, readPackage } from "./add-packages.ts";
+import { ChangeSet } from "./change-set.ts";
+import { ManagedPaths } from "./managed-paths.ts";
+import { RepositoryEdit } from "./repository-edit.ts";
+import type { FileLeaf } from "./repository-files.ts";
+
+/** One comparison of the folder with the tree. */
+interface Pass {
+  readonly edit: RepositoryEdit;
+  /** The packages of the tree that no file of the folder has matched yet. */
+  readonly unmatched: Map<string, Leaf>;
+  /** The new files, by their paths in the folder, and what they and the others change in the tree. */
+  readonly inputs: OrderedDifference[];
+}
+
+const difference = (
+  path: string,
+  before: Leaf | undefined,
+  after: Leaf | undefined,
+): OrderedDifference => ({ path, before, after, isReplaced: false });
+/** Only Python packages are known by their file names. */
+const identityOf = (path: string, { digest }: FileLeaf): string =>
+  formatOfName(path)?.name === "python" ? `${digest} ${basename(path)}` : digest;
+
+/** Makes a tree the repository of the packages in a folder. Its other files keep their paths. */
+export class PackageFolder {
+  /** The public key to publish beside the indices, unless the folder has a file of that name. */
+  publicKey: string | undefined;
+  readonly #name: string;
+  readonly #warn: Warn;
+  /** Archives that are no packages, and why others are invalid. */
+  readonly #verdicts = new BoundedMap<string, Error | undefined>(100_000, "oldest");
+
+  constructor(name: string, warn: Warn) {
+    this.#name = name;
+    this.#warn = warnOnce(warn);
+  }
+
+  /** `hooks` learn of the packages and the other files, but not of the indices. */
+  compare(hooks: ImportHooks | undefined): Compare {
+    return ChangeSet.comparing(async (changes, remote, options) => {
+      const { compared, differences, candidates } = await this.#scan(remote, options, hooks);
+      const edit = await RepositoryEdit.open(remote, "", changes);
+      const paths = new ManagedPaths(edit.files);
+      const formats = await edit.list(markerDirectory);
+      const published = [...(await edit.files.leaves(""))].filter(([path]) =>
+        formats.includes(formatOfPath(path)?.name ?? ""),
+      );
+      const pass: Pass = { edit, unmatched: new Map(published), inputs: [] };
+      const packages = await this.#addNew(pass, candidates);
+      for (const [path, leaf] of options.delete === true ? pass.unmatched : []) {
+        await edit.remove(path);
+        pass.inputs.push(difference(path, leaf, undefined));
+      }
+      await edit.finish();
+      const [isPublished, hasOwnKey] = [
+        new Set(published.map(([path]) => path)),
+        candidates.has(keyFileName),
+      ];
+      if (!hasOwnKey) await this.#writeKey(pass);
+      const plain = differences
+        .map((one) => (packages.has(one.path) ? { ...one, after: undefined } : one))
+        .filter(
+          ({ path, before, after }) =>
+            after ??
+            (before &&
+              options.delete &&
+              !isPublished.has(path) &&
+              !changes.has(path) &&
+              path !== keyFileName),
+        );
+      let isEffective = changes.isEffective;
+      for await (const one of unmanaged(plain, paths, changes)) {
+        pass.inputs.push(one);
+        options.into.push(one);
+        isEffective = true;
+      }
+      await hooks?.onCompared({
+        treeRoot: compared.treeRoot,
+        localRoot: undefined,
+        differences: isEffective ? pass.inputs : [],
+      });
+      return {
+        ...compared,
+        isWalk: compared.localFiles === 0 && published.length > 0,
+        queries: undefined,
+      };
+    });
+  }
+
+  /** `candidates` are the files that are named like packages, or like the key. */
+  async #scan(
+    remote: Remote,
+    options: CompareOptions,
+    hooks: ImportHooks | undefined,
+  ): Promise<{
+    readonly compared: Compared;
+    readonly differences: readonly OrderedDifference[];
+    readonly candidates: ReadonlyMap<string, FileLeaf>;
+  }> {
+    const differences: OrderedDifference[] = [];
+    const candidates = new Map<string, FileLeaf>();
+    const onLeaf = (path: string, leaf: Leaf): void => {
+      if (leaf.kind === "file" && (formatOfName(path) || path === keyFileName))
+        candidates.set(path, leaf);
+    };
+    const importer = {
+      onLeaf,
+      defers: hooks?.defers ?? (() => false),
+      onCompared: async () => undefined,
+    };
+    const { close, ...compared } = await compareDirectory({ name: this.#name, path: "" }, remote, {
+      ...options,
+      importer,
+      into: differences,
+    });
+    close?.();
+    return { compared, differences, candidates };
+  }
+
+  /** Returns the files of the folder that are packages, valid or not. */
+  async #addNew(
+    pass: Pass,
+    candidates: ReadonlyMap<string, FileLeaf>,
+  ): Promise<ReadonlySet<string>> {
+    const known = new Map(
+      [...pass.unmatched].flatMap(([path, leaf]) =>
+        leaf.kind === "file" ? [[identityOf(path, leaf), path] as const] : [],
+      ),
+    );
+    const packages = new Set<string>();
+    for (const [path, leaf] of [...candidates].sort(([a], [b]) => compareText(a, b))) {
+      const present = known.get(identityOf(path, leaf));
+      if (present !== undefined) pass.unmatched.delete(present);
+      if (present !== undefined || (await this.#add(pass, path, leaf))) packages.add(path);
+    }
+    return packages;
+  }
+
+  /** Returns whether the file is a package. One that cannot be added gets a warning. */
+  async #add({ edit, unmatched, inputs }: Pass, path: string, leaf: FileLeaf): Promise<boolean> {
+    try {
+      const found = await this.#read(path, leaf);
+      if (found === undefined) return false;
+      if (await edit.isTakenDown(found.path, found.leaf))
+        throw new CodedError("TAKEN_DOWN", "it was taken down");
+      unmatched.delete(found.path);
+      await edit.add(found);
+      edit.enter(found);
+      inputs.push(difference(found.path, await edit.files.file(found.path), found.leaf));
+    } catch (error) {
+      if (!/^(BAD_PACKAGE|VERSION_EXISTS|TAKEN_DOWN|KIND_CHANGED)$/.test(codeOf(error)))
+        throw error;
+      this.#warn(
+        `warning: skipped ${JSON.stringify(path)}: ${messageOf(error)} [${codeOf(error)}]`,
+      );
+    }
+    inputs.push(difference(path, await edit.files.file(path), leaf));
+    return true;
+  }
+
+  async #read(path: string, leaf: FileLeaf): Promise<LocalPackage | undefined> {
+    const key = `${leaf.digest} ${path}`;
+    const found = this.#verdicts.has(key)
+      ? this.#verdicts.get(key)
+      : await readPackage(join(this.#name, path), {}).catch((error: Error) =>
+          hasCode(error, "BAD_PACKAGE") ? error : Promise.reject(error),
+        );
+    if (found === undefined || found instanceof Error) this.#verdicts.set(key, found);
+    if (found instanceof Error) throw found;
+    return found;
+  }
+
+  async #writeKey({ edit, inputs }: Pass): Promise<void> {
+    if (this.publicKey === undefined) return;
+    const before = await edit.files.file(keyFileName);
+    if (before?.digest === sha256Text(this.publicKey)) return;
+    await edit.write(keyFileName, Buffer.from(this.publicKey));
+    inputs.push(difference(keyFileName, before, undefined));
+  }
+}
+
+/** Leaves out the deletions of generated files. Throws FOREIGN_INDEX if the folder has one itself. */
+async function* unmanaged(
+  differences: readonly OrderedDifference[],
+  paths: ManagedPaths,
+  changes: ChangeSet,
+): AsyncGenerator<OrderedDifference> {
+  for (const one of differences) {
+    const isManaged =
+      isBookkeeping(one.path) || changes.has(one.path) || (await paths.isGenerated(one.path));
+    const isIndex = /^(dists\/[^/]+\/(In)?Release|repodata\/repomd\.xml)$/.test(one.path);
+    if (one.after !== undefined && (isManaged || isIndex)) throw foreignIndexError(one.path);
+    if (!isManaged) yield one;
+  }
+}

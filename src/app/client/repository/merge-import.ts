@@ -1,0 +1,119 @@
+import { codeOf, messageOf } from "../../../core/base/index.ts";
+import type { FetchedPackage } from "../../shared/import/index.ts";
+import type { IndexEntry, UpstreamIndex } from "../../shared/packages/index.ts";
+import { describeUpstream, formatOfPath, withoutMetadata } from "../../shared/packages/index.ts";
+import { removedDirectory } from "../../shared/repository-layout/index.ts";
+import type { Compare, Warn } from "../changes/index.ts";
+import { compareDirectory } from "../changes/index.ts";
+import type { OrderedDifference } from "../publish/index.ts";
+import { ChangeSet } from "./change-set.ts";
+import { type PackageContent, RepositoryEdit } from "./repository-edit.ts";
+
+/** What an import has fetched into a directory, and how to merge it. */
+export interface FetchedPackages {
+  readonly directory: string;
+  readonly packages: readonly FetchedPackage[];
+  /** Whether versions that the registry has withdrawn stay in the index. */
+  readonly isKeeping: boolean;
+}
+
+interface Merge {
+  readonly edit: RepositoryEdit;
+  readonly isKeeping: boolean;
+  readonly warn: Warn;
+  /** Throws, unless the import may skip what it cannot take. */
+  readonly refuse: (error: unknown) => void;
+  readonly contentOf: (path: string) => Promise<PackageContent | undefined>;
+}
+
+/** Adds the fetched versions to a repository, and follows the registry's withdrawals. It deletes no package. */
+export function compareImport({ directory, packages, isKeeping }: FetchedPackages): Compare {
+  return ChangeSet.comparing(async (changes, remote, options) => {
+    const differences: OrderedDifference[] = [];
+    const { close, localFile, treeRoot } = await compareDirectory(
+      { name: directory, path: "" },
+      remote,
+      { ...options, delete: false, into: differences },
+    );
+    close?.();
+    const edit = await RepositoryEdit.open(remote, "", changes);
+    const staged = new Map(differences.map(({ path, after }) => [path, after]));
+    const contentOf = async (path: string): Promise<PackageContent | undefined> => {
+      const leaf = staged.has(path) ? staged.get(path) : await edit.files.file(path);
+      return leaf?.kind === "file"
+        ? { leaf, file: staged.has(path) ? localFile?.(path) : undefined }
+        : undefined;
+    };
+    const refuse = (error: unknown): void => {
+      if (options.strict === true || !/^(SOURCE|VERSION_EXISTS)$/.test(codeOf(error))) throw error;
+      remote.warn(`warning: skipped: ${messageOf(error)}`);
+    };
+    await edit.prepare(packages.flatMap(({ files }) => files));
+    for (const one of packages)
+      await mergePackage(one, { edit, isKeeping, warn: remote.warn, refuse, contentOf });
+    await edit.finish();
+    return { treeRoot, localFiles: packages.length };
+  });
+}
+
+async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void> {
+  const { edit, isKeeping, warn } = merge;
+  const upstream = describeUpstream(fetched);
+  const { index, format, offers } = upstream;
+  const listed = new Map(await format.read(index, edit));
+  await refuseUnknown(fetched, upstream, merge);
+  for (const [path, old] of listed) {
+    const offer = offers.get(path);
+    if (offer === undefined)
+      warn(
+        `note: the registry has withdrawn ${JSON.stringify(path)}; ${isKeeping ? "it stays" : "its file stays, but it leaves the index"}`,
+      );
+    edit.enter({
+      index,
+      path,
+      text: offer || isKeeping ? upstream.refresh(old, offer?.text) : undefined,
+    });
+  }
+  const files = new Set(fetched.files);
+  for (const [path, { source, text }] of offers)
+    if (files.has(source))
+      await addVersion({ index, path, text }, { source, isListed: listed.has(path) }, merge).catch(
+        merge.refuse,
+      );
+}
+
+/** What neither the registry nor this repository has ever had is probably mistyped. */
+async function refuseUnknown(
+  { absences }: FetchedPackage,
+  { directory, hasVersion }: UpstreamIndex,
+  { edit, refuse }: Merge,
+): Promise<void> {
+  for (const { version, error } of absences) {
+    const names = [
+      ...(await edit.list(directory)),
+      ...(await edit.list(`${removedDirectory}/${directory}`)),
+    ];
+    if (!names.some((name) => version === undefined || hasVersion(name, version))) refuse(error);
+  }
+}
+
+async function addVersion(
+  entry: IndexEntry,
+  { source, isListed }: { readonly source: string; readonly isListed: boolean },
+  { edit, warn, contentOf }: Merge,
+): Promise<void> {
+  const { path } = entry;
+  const content = await contentOf(source);
+  if (
+    content === undefined ||
+    (isListed && (await edit.files.file(path))?.digest === content.leaf.digest)
+  )
+    return;
+  if (formatOfPath(path) === undefined)
+    return warn(`skipped, since installers do not use it: ${JSON.stringify(path)}`);
+  if (await edit.isTakenDown(path, content.leaf))
+    return warn(`skipped, since it was taken down: ${JSON.stringify(path)}`);
+  const metadata = await contentOf(`${source}.metadata`);
+  await edit.add({ ...content, path, metadata });
+  edit.enter(metadata === undefined ? { ...entry, text: withoutMetadata(entry.text) } : entry);
+}

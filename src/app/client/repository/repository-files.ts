@@ -1,0 +1,139 @@
+import { createHash } from "node:crypto";
+import type { Digest } from "../../../core/base/index.ts";
+import type { Entry, Leaf } from "../../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
+import type { RepositoryView } from "../../shared/packages/index.ts";
+import { foreignIndexError } from "../../shared/packages/index.ts";
+import { markerDirectory } from "../../shared/repository-layout/index.ts";
+import { directoriesAbove } from "../local/index.ts";
+import { joinTreePath } from "../publish/index.ts";
+import { fetchDescents, type MirrorClient } from "../verify/index.ts";
+
+/** The longest index, and the bytes of those that stay in memory. */
+const indexBytesMax = 256 * 1024 * 1024;
+const cachedBytesMax = 32 * 1024 * 1024;
+
+/** A directory of a tree in one state; `head` is `undefined` in a new network. */
+export interface RepositoryPlace {
+  readonly client: MirrorClient;
+  readonly head: VerifiedHead | undefined;
+  readonly tree: string;
+  readonly directory: string;
+}
+
+/** Reads and verifies the files of a repository. */
+export class RepositoryFiles implements RepositoryView {
+  readonly place: RepositoryPlace;
+  /** Bound: the paths of one update. */
+  readonly #entries = new Map<string, Entry | undefined>();
+  /** Bound: `cachedBytesMax`, and one more file. */
+  readonly #contents = new Map<Digest, Buffer>();
+  #cachedBytes = 0;
+
+  constructor(place: RepositoryPlace) {
+    this.place = place;
+  }
+
+  /** The path in the tree. */
+  inTree(path: string): string {
+    return joinTreePath(this.place.directory, path);
+  }
+
+  /** Looks up many paths in few requests. */
+  async prefetch(paths: readonly string[]): Promise<void> {
+    const { client, head, tree } = this.place;
+    const wanted = new Map(
+      paths.map((path) => [[tree, this.inTree(path)].filter(Boolean).join("/"), path]),
+    );
+    const found = head?.trees && (await fetchDescents(client, head.trees, [...wanted.keys()]));
+    for (const [full, path] of wanted) {
+      const descent = found?.get(full);
+      this.#entries.set(
+        path,
+        descent?.depth === full.split("/").length ? descent.entry : undefined,
+      );
+    }
+  }
+
+  async entry(path: string): Promise<Entry | undefined> {
+    if (!this.#entries.has(path)) await this.prefetch([path]);
+    return this.#entries.get(path);
+  }
+
+  async file(path: string): Promise<FileLeaf | undefined> {
+    const entry = await this.entry(path);
+    return entry?.kind === "file" ? entry : undefined;
+  }
+
+  async list(path: string): Promise<readonly string[]> {
+    const entry = await this.entry(path);
+    return entry?.kind === "directory"
+      ? (await this.place.client.list(entry.root)).map(({ name }) => name)
+      : [];
+  }
+
+  /** All files and links below a directory, by their paths in the repository. */
+  async leaves(path: string): Promise<ReadonlyMap<string, Leaf>> {
+    const entry = await this.entry(path);
+    const below =
+      entry?.kind === "directory" ? await this.place.client.leavesBelow(entry.root) : [];
+    return new Map([...below].map(([name, leaf]) => [joinTreePath(path, name), leaf]));
+  }
+
+  async read(path: string): Promise<Buffer | undefined> {
+    const entry = await this.entry(path);
+    if (entry === undefined) return undefined;
+    if (entry.kind !== "file" || entry.size > indexBytesMax) throw foreignIndexError(path);
+    const cached = this.#contents.get(entry.digest);
+    if (cached !== undefined) return cached;
+    if (this.#cachedBytes > cachedBytesMax) {
+      this.#contents.clear();
+      this.#cachedBytes = 0;
+    }
+    const bytes = await download(this.place.client, entry);
+    this.#contents.set(entry.digest, bytes);
+    this.#cachedBytes += bytes.length;
+    return bytes;
+  }
+}
+
+/** The leaf of a regular file. */
+export type FileLeaf = Extract<Leaf, { kind: "file" }>;
+
+/** Fetches and verifies a file that fits into memory. */
+export async function download(client: MirrorClient, file: FileLeaf): Promise<Buffer> {
+  const bytes = Buffer.alloc(file.size);
+  let length = 0;
+  await client.large(file, {
+    offset: async () => length,
+    hash: async () => createHash("sha256").update(bytes.subarray(0, length)),
+    write: async (piece) => {
+      bytes.set(piece, length);
+      length += piece.length;
+    },
+    reset: async () => {
+      length = 0;
+    },
+  });
+  return bytes;
+}
+
+/** The paths that a repository may manage. Others need no search for one. */
+const managedPath =
+  /^(dists|pool|repodata|packages|simple|files|\.removed|\.smalti-packages)\/|^(@[^/]+\/)?[^/]+\/(-\/|index\.json$)/;
+
+/** Returns the innermost repository that may manage a path of a tree, and the path in it. */
+export async function findRepository(
+  tree: RepositoryFiles,
+  treePath: string,
+): Promise<{ readonly directory: string; readonly path: string } | undefined> {
+  for (const directory of ["", ...directoriesAbove(treePath)].reverse()) {
+    const path = directory === "" ? treePath : treePath.slice(directory.length + 1);
+    if (
+      managedPath.test(path) &&
+      (await tree.entry(joinTreePath(directory, markerDirectory)))?.kind === "directory"
+    )
+      return { directory, path };
+  }
+  return undefined;
+}

@@ -1,0 +1,121 @@
+// Reads pip's requirements files with pinned versions, and `pylock.toml` (PEP 751). Markers are ignored, so a mirror has
+// the packages of all platforms.
+
+import { parse } from "smol-toml";
+import * as v from "valibot";
+import { messageOf } from "../../../../core/base/index.ts";
+import { readUserText } from "../../../../io/files/index.ts";
+import { SourceError } from "../source-error.ts";
+import type { Project, ProjectFile } from "./pypi-page.ts";
+import { matches, normaliseName, versionOf } from "./pypi-version.ts";
+
+/** A pinned version, and the SHA-256 digests that its files may have; none means any. */
+export interface LockedProject {
+  readonly name: string;
+  readonly version: string;
+  readonly hashes: readonly string[];
+}
+
+const lockedFile = v.object({ hashes: v.object({ sha256: v.string() }) });
+const pylock = v.object({
+  "lock-version": v.pipe(v.string(), v.startsWith("1.")),
+  packages: v.array(
+    v.object({
+      name: v.string(),
+      version: v.optional(v.string()),
+      sdist: v.optional(lockedFile),
+      wheels: v.optional(v.array(lockedFile), []),
+    }),
+  ),
+});
+
+type Note = (text: string) => void;
+const elsewhere = (what: string): string =>
+  `left out, since it does not come from the index: ${JSON.stringify(what)}`;
+
+function readPylock(text: string, onNote: Note): readonly LockedProject[] {
+  return v.parse(pylock, parse(text)).packages.flatMap(({ name, version, sdist, wheels }) => {
+    const hashes = [...wheels, ...(sdist ? [sdist] : [])].map((file) => file.hashes.sha256);
+    if (hashes.length > 0 && version === undefined)
+      throw new SourceError(`${JSON.stringify(name)} has no version`);
+    if (hashes.length === 0) onNote(elsewhere(name));
+    return hashes.length === 0 || version === undefined ? [] : { name, version, hashes };
+  });
+}
+
+/** Options that choose where and how pip installs, and not what. */
+const ignoredOption =
+  /^(-[if]\b|--((extra-)?index-url|find-links|trusted-host|(no|only|prefer)-binary|no-index|pre|require-hashes)\b)/;
+const pinned = /^([a-z0-9][\w.-]*)\s*(?:\[[^\]]*\]\s*)?===?\s*([\w.!+-]+)\s*(;.*)?$/i;
+const hashOption = /\s--hash[= ]sha256:([0-9a-f]{64})\b/gi;
+
+function readRequirements(text: string, onNote: Note): readonly LockedProject[] {
+  const lines = text
+    .replace(/(^|[ \t])#.*/gm, "")
+    .replace(/\\\r?\n/g, " ")
+    .split(/[\r\n]/)
+    .map((line) => line.trim());
+  return lines
+    .filter((line) => line !== "" && !ignoredOption.test(line))
+    .flatMap((line) => {
+      const rest = line.replace(hashOption, "").trim();
+      const [, name, version] = (rest.includes("--hash") ? null : pinned.exec(rest)) ?? [];
+      if (name && version)
+        return {
+          name,
+          version,
+          hashes: Array.from(line.matchAll(hashOption), ([, hash = ""]) => hash),
+        };
+      if (!/^(-e\b|--editable\b|[./]|[\w+]+:\/\/|[\w.,[\]-]+\s*@)/.test(line))
+        throw new SourceError(
+          `${JSON.stringify(withoutPassword(line))} is not NAME==VERSION with SHA-256 hashes or none; make one pinned list, as pip freeze does`,
+        );
+      onNote(elsewhere(withoutPassword(line)));
+      return [];
+    });
+}
+
+const withoutPassword = (line: string): string => line.replace(/\/\/[^/]*@/, "//").slice(0, 100);
+
+/** Reads a lock file. Throws {@link SourceError}. */
+export async function readPythonLock(
+  file: string,
+  onNote: Note,
+): Promise<readonly LockedProject[]> {
+  try {
+    const locked = (file.endsWith(".toml") ? readPylock : readRequirements)(
+      await readUserText(file),
+      onNote,
+    );
+    return locked.map(({ name, version, hashes }) => ({
+      name: normaliseName(name),
+      version,
+      hashes: hashes.map((one) => one.toLowerCase()),
+    }));
+  } catch (cause) {
+    throw new SourceError(`cannot use the lock file ${file}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+/** Leaves out the files whose hashes a lock file does not allow. Throws {@link SourceError} if a version keeps none. */
+export function withLockedFiles(
+  name: string,
+  project: Project,
+  locked: readonly LockedProject[],
+): Project {
+  const own = locked.filter((one) => one.name === name && one.hashes.length > 0);
+  const isOf = ({ filename }: ProjectFile, { version }: LockedProject): boolean =>
+    matches(versionOf(filename, name), version);
+  const files = project.files.filter((file) => {
+    const allowed = own.flatMap((one) => (isOf(file, one) ? one.hashes : []));
+    return allowed.length === 0 || allowed.includes(file.hashes["sha256"]?.toLowerCase() ?? "");
+  });
+  const emptied = own.find(
+    (one) =>
+      project.files.some((file) => isOf(file, one)) && !files.some((file) => isOf(file, one)),
+  );
+  if (emptied === undefined) return { ...project, files };
+  throw new SourceError(
+    `the index lists no file of ${name}==${emptied.version} with a hash from the lock file`,
+  );
+}

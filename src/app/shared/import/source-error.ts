@@ -1,0 +1,10 @@
+import { CodedError } from "../../../core/base/index.ts";
+
+/** An external archive cannot be read, or contradicts its own index. */
+export class SourceError extends CodedError {
+  override readonly name = "SourceError";
+  declare readonly code: "SOURCE";
+  constructor(message = "", options?: ErrorOptions) {
+    super("SOURCE", message, options);
+  }
+}

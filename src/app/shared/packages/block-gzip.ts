@@ -1,0 +1,92 @@
+// A large index is a series of gzip members (RFC 1952 §2.2). Its paths decide where a member ends, so an edit compresses
+// only the members that it changes, and no reader here needs the whole text at once.
+
+import { createHash } from "node:crypto";
+import { crc32, gunzipSync } from "node:zlib";
+import { deflateSync } from "fflate";
+import { foreignIndexError } from "./package-format.ts";
+
+/** A header without a time, with the extra field `sm` of four bytes: the length of the member. */
+const header = Buffer.from("1f8b08040000000000ff0800736d0400", "hex");
+/** A member ends after this many entries on average, or at this many characters. */
+const block = { entries: 128, characters: 1 << 20 };
+const memberBytesMax = 64 * 1024 * 1024;
+
+/** A compressed index, and the hash and size of its text. */
+export interface PackedIndex {
+  readonly bytes: Buffer;
+  readonly open: { readonly digest: string; readonly size: number };
+}
+
+/** zlib's output differs between its builds, and that of fflate does not. */
+function compress(text: Buffer): Buffer {
+  const member = Buffer.concat([header, Buffer.alloc(4), deflateSync(text), Buffer.alloc(8)]);
+  member.writeUInt32LE(member.length, header.length);
+  member.writeUInt32LE(crc32(text), member.length - 8);
+  member.writeUInt32LE(text.length, member.length - 4);
+  return member;
+}
+
+/** Reads one version of an index, and writes the next. */
+export class BlockGzip {
+  readonly #path: string;
+  readonly #old: Buffer;
+  /** The members that were read last. Bound: two. */
+  #recent: readonly { readonly text: Buffer; readonly member: Buffer }[] = [];
+  /** Bound: the size of the index. */
+  readonly #members: Buffer[] = [];
+  #pending = "";
+
+  constructor(path: string, old: Buffer = Buffer.alloc(0)) {
+    this.#path = path;
+    this.#old = old;
+  }
+
+  /** Yields the entries of the old version, each with the text that ends it. */
+  *entries(end: string): Generator<string> {
+    for (let rest = this.#old; rest.length > 0; ) {
+      const read = this.#firstMember(rest);
+      rest = rest.subarray(read.member.length);
+      this.#recent = [...this.#recent.slice(-1), read];
+      for (const entry of read.text.toString().split(end).slice(0, -1)) yield entry + end;
+    }
+  }
+
+  #firstMember(bytes: Buffer): { readonly text: Buffer; readonly member: Buffer } {
+    try {
+      const member = bytes.subarray(0, bytes.readUInt32LE(header.length));
+      if (member.subarray(0, header.length).equals(header))
+        return { member, text: gunzipSync(member, { maxOutputLength: memberBytesMax }) };
+    } catch {
+      // The error below says more.
+    }
+    throw foreignIndexError(this.#path);
+  }
+
+  append(path: string, entry: string): void {
+    this.#pending += entry;
+    if (crc32(path) % block.entries === 0 || this.#pending.length >= block.characters)
+      this.#flush();
+  }
+
+  #flush(): void {
+    const text = Buffer.from(this.#pending);
+    this.#pending = "";
+    this.#members.push(this.#recent.find((one) => one.text.equals(text))?.member ?? compress(text));
+  }
+
+  /** Returns the new version, with a text before and after its entries. */
+  finish(head = "", tail = ""): PackedIndex {
+    this.#pending += tail;
+    if (this.#pending !== "" || this.#members.length === 0) this.#flush();
+    if (head !== "") this.#members.unshift(compress(Buffer.from(head)));
+    const hash = createHash("sha256");
+    let size = 0;
+    for (const member of this.#members) {
+      const text = gunzipSync(member);
+      hash.update(text);
+      size += text.length;
+    }
+    return { bytes: Buffer.concat(this.#members), open: { digest: hash.digest("hex"), size } };
+  }
+}

@@ -1,0 +1,117 @@
+import { CodedError, type Digest } from "../../../core/base/index.ts";
+import type { Entry } from "../../../core/mirror/index.ts";
+import type { FormatName } from "../repository-layout/index.ts";
+
+/** A local file that may be a package. */
+export interface PackageFile {
+  readonly file: string;
+  /** Its name as the user gave it, without a directory. */
+  readonly name: string;
+  readonly size: number;
+  readonly digest: Digest;
+}
+
+/** Where apt finds a package. */
+export interface AptPlace {
+  readonly suite: string;
+  readonly component: string;
+}
+
+/** A package in one index. All paths are relative to the repository. */
+export interface IndexEntry {
+  readonly index: string;
+  readonly path: string;
+  /** What the index says about it. Only its format reads this. */
+  readonly text: string;
+}
+
+/** What a package file contains. */
+export interface InspectedPackage extends IndexEntry {
+  /** The content of `PATH.metadata`. */
+  readonly metadata?: Uint8Array;
+}
+
+/** The verified files of a repository in one state. */
+export interface RepositoryView {
+  entry(path: string): Promise<Entry | undefined>;
+  /** The names in a directory; none if it is absent. */
+  list(path: string): Promise<readonly string[]>;
+  read(path: string): Promise<Buffer | undefined>;
+}
+
+/** A view, and the changes to it. Reading does not see them. */
+export interface RepositoryDraft extends RepositoryView {
+  /** The date of new indices, POSIX seconds. */
+  readonly timeS: number;
+  /** `undefined` deletes. The update conflicts if another one changes the path first, even if this changes nothing. */
+  write(path: string, bytes: Uint8Array | undefined): Promise<void>;
+  isDeleted(path: string): boolean;
+}
+
+/** Path of a package → its new text in one index; `undefined` takes it out. */
+export type IndexEdit = ReadonlyMap<string, string | undefined>;
+
+/** One kind of package, with its indices. Methods that read an index of another tool throw FOREIGN_INDEX. */
+export interface PackageFormat {
+  readonly name: FormatName;
+  /** Matches the names of local files. */
+  readonly extension: RegExp;
+  /** Matches the paths of packages in a repository. */
+  readonly packagePath: RegExp;
+  /** Returns `undefined` for an intact archive that is no package. Throws for a malformed one. */
+  inspect(file: PackageFile, place: AptPlace): Promise<InspectedPackage | undefined>;
+  /** Equal for the paths of one directory that clients take for the same package. Default: the path. */
+  identityOf?(path: string): string;
+  /** For a path that {@link write} may generate: the file with which clients begin. */
+  entryPointOf(path: string, view: RepositoryView): Promise<string | undefined>;
+  /** The indices that may list a package, or that a generated file belongs to. */
+  indicesOf(path: string, view: RepositoryView): Promise<readonly string[]>;
+  /** Returns the paths and texts of an index. */
+  read(index: string, view: RepositoryView): Promise<Iterable<readonly [string, string]>>;
+  /** Its output depends only on its arguments, so that independent builders agree. */
+  write(edits: ReadonlyMap<string, IndexEdit>, draft: RepositoryDraft): Promise<void>;
+}
+
+/** The longest control file, `package.json` or `METADATA`, bytes. */
+export const metadataBytesMax: number = 4 * 1024 * 1024;
+
+/** Throws BAD_PACKAGE unless the condition holds. */
+export function demand(condition: unknown, fault: string): asserts condition {
+  if (!condition) throw new CodedError("BAD_PACKAGE", fault);
+}
+
+/** Returns a field that matches a pattern. Throws BAD_PACKAGE. */
+export function validField(name: string, value: unknown, pattern: RegExp): string {
+  demand(typeof value === "string", `it has no ${name}`);
+  demand(
+    value.length <= 214 && pattern.test(value),
+    `its ${name} is invalid: ${JSON.stringify(value.slice(0, 80))}`,
+  );
+  return value;
+}
+
+/** The error for an index that smalti did not write. */
+export function foreignIndexError(path: string): CodedError {
+  return new CodedError(
+    "FOREIGN_INDEX",
+    `${JSON.stringify(path)} belongs to an index that another tool wrote or changed; nothing was changed. Keep using that tool, or add the package files to a new tree`,
+  );
+}
+
+/** Applies an edit to entries that are sorted by path. */
+export function* applyEdit(
+  entries: Iterable<readonly [string, string]>,
+  edit: IndexEdit,
+): Generator<readonly [string, string]> {
+  const added = [...edit]
+    .flatMap(([path, text]) => (text === undefined ? [] : [[path, text] as const]))
+    .sort(([a], [b]) => (a < b ? 1 : -1));
+  for (const entry of entries) {
+    for (let next = added.at(-1); next !== undefined && next[0] < entry[0]; next = added.at(-1)) {
+      added.pop();
+      yield next;
+    }
+    if (!edit.has(entry[0])) yield entry;
+  }
+  yield* added.reverse();
+}

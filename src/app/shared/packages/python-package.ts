@@ -1,0 +1,76 @@
+// Reads wheels and source distributions, by the PyPA's specifications of both and of core metadata.
+
+import { sha256 } from "../../../core/crypto/index.ts";
+import type { ProjectFile } from "../import/index.ts";
+import { canonicalVersion, normaliseName, versionOf } from "../import/index.ts";
+import { readTarball, readZipMember } from "./archives.ts";
+import { demand, type InspectedPackage, type PackageFile, validField } from "./package-format.ts";
+
+const wheelName = /^[\w.]+-[\w.!+]+(-\d[\w.]*)?(-[\w.]+){3}\.whl$/;
+
+function fieldOf(metadata: Buffer, name: string): string | undefined {
+  const [head = ""] = metadata.toString().split(/\r?\n\r?\n/, 1);
+  const lines = head
+    .split(/\r?\n(?![ \t])/)
+    .filter((line) => line.toLowerCase().startsWith(`${name}:`));
+  demand(lines.length <= 1, `its metadata repeats the field ${name}`);
+  return lines[0]?.slice(name.length + 1).trim() || undefined;
+}
+
+/** The text of an index entry. The page derives the URL from the name. */
+export function pythonEntry(file: Partial<ProjectFile>): string {
+  const {
+    filename,
+    hashes = {},
+    requiresPython,
+    yanked,
+    metadata,
+    size,
+    uploadTime,
+    provenance,
+  } = file;
+  const sorted = Object.fromEntries(Object.entries(hashes).sort());
+  return JSON.stringify({
+    filename,
+    hashes: sorted,
+    requiresPython,
+    yanked,
+    metadata,
+    size,
+    uploadTime,
+    provenance,
+  });
+}
+
+/** Returns the path of a Python package, and its entry; `undefined` for a tarball without `PKG-INFO`. */
+export async function inspectPython(file: PackageFile): Promise<InspectedPackage | undefined> {
+  const isWheel = file.name.endsWith(".whl");
+  const metadata = isWheel
+    ? await readZipMember(file.file, /^[^/]+\.dist-info\/METADATA$/)
+    : (await readTarball(file, /^[^/]+\/PKG-INFO$/)).content;
+  if (metadata === undefined && !isWheel) return undefined;
+  demand(metadata !== undefined, "it has no METADATA");
+  const filename = validField("file name", file.name, isWheel ? wheelName : /^[\w.!+-]+$/);
+  const name = normaliseName(
+    validField("name", fieldOf(metadata, "name"), /^[a-z0-9]([\w.-]*[a-z0-9])?$/i),
+  );
+  const version = validField("version", fieldOf(metadata, "version"), /^v?\d[\w.!+-]*$/);
+  const isNamed =
+    normaliseName(filename).startsWith(`${name}-`) &&
+    canonicalVersion(versionOf(filename, name)) === canonicalVersion(version);
+  demand(isNamed, `its file name must name ${name} ${version}, as its metadata does`);
+  const python = fieldOf(metadata, "requires-python");
+  const text = pythonEntry({
+    filename,
+    hashes: { sha256: file.digest },
+    requiresPython: python && validField("Requires-Python", python, /^[ -~]+$/),
+    metadata: isWheel ? { sha256: sha256(metadata) } : undefined,
+    size: file.size,
+  });
+  return {
+    path: `files/${name}/${filename}`,
+    index: `simple/${name}/index.json`,
+    text,
+    ...(isWheel && { metadata }),
+  };
+}

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { main } from "../support/cli.ts";
+import { aptBelow } from "../support/clients/apt.ts";
+import { put } from "../support/clients/ecosystem.ts";
+import { debOf, npmOf, rpmOf, wheelOf } from "../support/clients/package-files.ts";
+import { Page } from "../support/clients/page.ts";
+import { dnfBelow } from "../support/clients/system-packages.ts";
+import { until } from "../support/hosts/net.ts";
+import { anyPorts, Serving } from "../support/hosts/serving.ts";
+import { failureOf, outputOf } from "../support/hosts/shell.ts";
+import { needTools, runTool } from "../support/tools.ts";
+
+const programs = fileURLToPath(new URL("../../../node_modules/.bin", import.meta.url));
+const page = new Page("docs/guides/repository.md");
+
+describe(`the commands of ${page.path} work as they are written`, () => {
+  let work: string;
+  let serving: Serving;
+  let url: string;
+  before(async () => {
+    needTools("rpmbuild", "dnf", "pip", "curl", "gpgv");
+    work = await mkdtemp(join(tmpdir(), "smalti-repository-"));
+    const files = {
+      "1.deb": debOf("demo", "1.0"),
+      "2.deb": debOf("demo", "2.0"),
+      "1.tgz": npmOf("@demo/thing", "1.0.0", { dependencies: { lib: "^1" } }),
+      "2.tgz": npmOf("lib", "1.0.0"),
+      "demo-1.0-py3-none-any.whl": wheelOf("demo", "1.0"),
+      "1.rpm": await rpmOf(join(work, "build"), "demo", "Requires: /opt/lib\n"),
+      "2.rpm": await rpmOf(join(work, "build"), "lib"),
+    };
+    for (const [name, bytes] of Object.entries(files))
+      await put(join(work, "packages", name), bytes);
+    serving = new Serving(work, [...page.next("serve").join().split(" ").slice(2), ...anyPorts]);
+    url = new URL(await serving.link()).origin;
+  });
+  after(async () => {
+    await serving?.stop();
+    await rm(work, { recursive: true, force: true });
+  });
+
+  /** The package managers keep their settings and state in `cwd`. */
+  async function run(cwd: string, lines: readonly string[]) {
+    const apt = await aptBelow(cwd, "", {
+      "Dir::Etc::sourceparts": `${cwd}/etc`,
+      "APT::Update::Error-Mode": "any",
+    });
+    const script = [
+      `set -e; smalti() { "${process.execPath}" "${main}" "$@"; }`,
+      `apt-get() { command apt-get ${apt.join(" ")} "$@"; }`,
+      `dnf() { command dnf ${(await dnfBelow(cwd)).join(" ")} "$@"; }`,
+      ...lines.map((line) =>
+        line.replaceAll(/\/etc\/apt\/[^/]+/g, `${cwd}/etc`).replace("/etc/yum", `${cwd}/yum`),
+      ),
+    ];
+    const env = {
+      PATH: `${programs}:${process.env["PATH"]}`,
+      HOME: cwd,
+      CI: "true",
+      npm_config_audit: "false",
+      PIP_CONFIG_FILE: "/dev/null",
+    };
+    return runTool("bash", ["--norc", "-c", script.join("\n")], { cwd, env });
+  }
+  const printed = (client: string): Promise<string> =>
+    serving.printed(new RegExp(`^users of ${client}.* run:\\n((  .*\\n)+)`, "m"));
+
+  for (const [client, complete, installed] of [
+    ["apt", (lines: string) => `${lines}apt-get download demo`, "demo_2.0_all.deb"],
+    ["dnf", (lines: string) => `${lines}dnf install -y demo`, "root/opt/lib"],
+    ["npm", (lines: string) => lines.replace("PACKAGE", "@demo/thing"), "node_modules/lib"],
+    [
+      "npm or pnpm",
+      (lines: string) => lines.replace(/npm(.*)PACKAGE/, "pnpm$1@demo/thing"),
+      "node_modules/@demo/thing",
+    ],
+    ["pip", (lines: string) => lines.replace("PACKAGE", "demo --target out"), "out/demo.py"],
+  ] as const)
+    test(`users of ${client} install with the printed commands`, async () => {
+      const cwd = await mkdtemp(join(work, "user-"));
+      await put(join(cwd, "package.json"), "{}");
+      await outputOf(run(cwd, [complete(await printed(client))]));
+      assert.ok(existsSync(join(cwd, installed)));
+    });
+
+  test("a job adds packages, and clients follow their removal", async () => {
+    await outputOf(run(work, [...page.next("once"), ...page.next("job")]));
+    await outputOf(run(work, [(await printed("apt")).replaceAll("/packages", "/repo")]));
+    const listing = await fetch(`${url}/repo/`, { headers: { accept: "text/html" } });
+    assert.match(await listing.text(), /npm install --registry/);
+    await outputOf(run(work, [...page.next("remove"), "apt-get update", "apt-get download demo"]));
+    assert.ok(existsSync(join(work, "demo_1.0_all.deb")));
+    await failureOf(run(work, [`npm view --registry ${url}/repo/ @demo/thing`]), 1, /E404/);
+    page.assertDone();
+  });
+
+  test("the repository follows its folder, and skips half a package", async () => {
+    await put(join(work, "packages/half.deb"), debOf("half", "1").subarray(0, -9));
+    await rm(join(work, "packages/2.deb"));
+    await serving.printed(/skipped "half.deb".*BAD_PACKAGE/);
+    const isGone = async () =>
+      (await fetch(`${url}/packages/pool/demo/demo_2.0_all.deb`, { method: "HEAD" })).status ===
+      404;
+    await until(isGone, 60_000, "the package is removed");
+  });
+});

@@ -1,0 +1,138 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { describe, test } from "node:test";
+import { RepositoryFiles } from "../../../src/app/client/repository/index.ts";
+import { addPackages, removalUpdate, updateTree } from "../../../src/app/client/update/index.ts";
+import { sessionOf } from "../../../src/app/client/update/publish-directory.ts";
+import { loadKeyFile } from "../../../src/io/files/index.ts";
+import { put } from "../../support/clients/ecosystem.ts";
+import { listedPackages } from "../../support/clients/listed-packages.ts";
+import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
+import { failureOf } from "../../support/hosts/shell.ts";
+import { useSoleWriter } from "../../support/hosts/sole-writer.ts";
+
+describe("package repositories", () => {
+  const { at, net, open, publish } = useSoleWriter();
+  const file = (name: string, bytes: Buffer): Promise<string> =>
+    put(at("in", name), bytes).then(() => at("in", name));
+  const deb = (name: string, version = "1", marker = "") =>
+    file(`${name}${version}${marker}.deb`, debOf(name, version, { marker }));
+  const edit = async (...args: string[]): Promise<number> =>
+    JSON.parse(await net().must(...args, "-o", "json")).height;
+  const get = (path: string, headers = {}) =>
+    fetch(`${net().host("w0").http}/${path}`, { headers });
+  async function listed(tree: string, directory = ""): Promise<string[]> {
+    const { client } = open();
+    return listedPackages(
+      new RepositoryFiles({ client, head: await client.newestHead(), tree, directory }),
+    );
+  }
+  const release = async (major: number): Promise<string[]> => [
+    await deb("aa", `${major}`),
+    await file(`${major}.tgz`, npmOf("b", `${major}.0.0`)),
+    await file(`c-${major}-py3-none-any.whl`, wheelOf("c", `${major}`)),
+  ];
+  const first = ["aa_1_all.deb", "b-1.0.0.tgz", "c-1-py3-none-any.whl"];
+
+  test("a version keeps its bytes through removal and rollback, and the indices follow", async () => {
+    const height = await edit("add", "life/sub", ...(await release(1)));
+    assert.equal(await edit("add", "life/sub", ...(await release(1))), height);
+    await edit("add", "life/sub", ...(await release(2)));
+    await edit("rm", "life/sub/pool/aa", "life/sub/b/-/b-1.0.0.tgz", "life/sub/files/c");
+    assert.deepEqual(await listed("life", "sub"), ["b-2.0.0.tgz"]);
+    await edit("rollback", "life", `${height}`);
+    for (const other of [
+      await deb("aa", "1", "x"),
+      await deb("aa", "2", "x"),
+      await file("C-2.0-py3-none-any.whl", wheelOf("c", "2.0")),
+    ])
+      await failureOf(net().run("add", "life/sub", await deb("new"), other), 9, /VERSION_EXISTS/);
+    assert.deepEqual(await listed("life", "sub"), first);
+    await failureOf(net().run("rm", "life/sub/dists/stable/Release"), 2, /part of an index/);
+  });
+
+  test("parallel jobs lose no package", async () => {
+    const names = ["j0", "j1", "j2", "j3"];
+    await Promise.all(names.map(async (name) => edit("add", "jobs", await deb(name))));
+    assert.deepEqual(
+      await listed("jobs"),
+      names.map((name) => `${name}_1_all.deb`),
+    );
+  });
+
+  test("a removal notices that its package has meanwhile joined a new suite", async () => {
+    const files = [await deb("aa"), await deb("bb")];
+    const options = {
+      trust: open().trust,
+      signer: (await loadKeyFile(net().testnet.publisherKey, "publisher")).signer,
+      onWarning: () => undefined,
+    };
+    await addPackages(files, "race", options);
+    let attempts = 0;
+    const beforeSending = async () => {
+      if (++attempts === 1) await addPackages(files, "race", { ...options, suite: "new" });
+      return {};
+    };
+    await updateTree({ ...sessionOf(options), beforeSending }, removalUpdate(["race/pool/aa"], {}));
+    assert.deepEqual([await listed("race"), attempts], [["bb_1_all.deb", "bb_1_all.deb"], 2]);
+  });
+
+  test("one command takes down all versions, and no rollback lists them again", async () => {
+    const height = await edit(
+      "add",
+      "down",
+      await deb("bad"),
+      await deb("bad", "2"),
+      await deb("ok"),
+    );
+    await net().must("takedown", "down/pool/bad", "--reason", "malware");
+    assert.deepEqual(await listed("down"), ["ok_1_all.deb"]);
+    await edit("rollback", "down", `${height}`);
+    assert.deepEqual(await listed("down"), ["ok_1_all.deb"]);
+    assert.equal((await get(`@${height}/down/pool/bad/bad_2_all.deb`)).status, 451);
+  });
+
+  test("another tool's index is neither rewritten nor given an earlier date", async () => {
+    const archive = (year: number) => ({
+      "dists/stable/Release": `Date: 1 Jan ${year} 00:00:00 UTC\n`,
+      "pool/aa/aa_1_all.deb": "",
+    });
+    const height = await publish("foreign", archive(2020));
+    await publish("foreign", archive(2021));
+    await failureOf(net().run("add", "foreign", await deb("new")), 1, /FOREIGN_INDEX/);
+    await failureOf(net().run("rollback", "foreign", `${height}`), 1, /RELEASE_OUTDATED/);
+    await edit("rm", "foreign/pool");
+    assert.doesNotMatch(await net().must("ls", "foreign"), /pool|removed/);
+  });
+
+  test("an export gives npm the address of the web root", async () => {
+    await edit("add", "static", ...(await release(1)));
+    await net().must(
+      "export",
+      at("www"),
+      "--tree",
+      "static",
+      "--external",
+      "https://example.org/m",
+    );
+    const { versions } = JSON.parse(readFileSync(at("www/static/b/index.html"), "utf8"));
+    assert.equal(versions["1.0.0"].dist.tarball, "https://example.org/m/static/b/-/b-1.0.0.tgz");
+  });
+
+  test("a waiting period hides a removed version at once", async () => {
+    await edit("add", "wait", ...(await release(1)), ...(await release(2)));
+    await net().must("expedite", "wait");
+    await edit("rm", "wait/b/-/b-2.0.0.tgz", "wait/files/c/c-2-py3-none-any.whl");
+    const packument = JSON.parse(
+      await (
+        await get("@-7d/wait/b", { "user-agent": "npm/10", accept: "application/json" })
+      ).text(),
+    );
+    assert.deepEqual(
+      [Object.keys(packument.versions), packument["dist-tags"]],
+      [["1.0.0"], { latest: "1.0.0" }],
+    );
+    const page = await (await get("@-7d/wait/simple/c/", { "user-agent": "pip/24" })).text();
+    assert.deepEqual([page.includes("c-1-"), page.includes("c-2-")], [true, false]);
+  });
+});
