@@ -226,7 +226,7 @@ export class ColdFiles {
       const { received } = this.#notifications;
       try {
         // Deletions come first: a bucket at its quota accepts no uploads, and a migration may be stuck.
-        await this.#deleteRemoved();
+        await this.#deleteRemoved(files);
         if (this.target === "disk") await this.#migrateToDisk(files);
         else await this.#offload(files);
         this.#notifications.served = received;
@@ -280,15 +280,16 @@ export class ColdFiles {
    * Deletes removed files from the bucket, until it refuses one. A refusal does not block the other files: the next
    * pass continues after the refused one.
    */
-  async #deleteRemoved(): Promise<void> {
+  async #deleteRemoved(files: ImmutableFiles): Promise<void> {
     if (!this.#hasDeletions) return;
     this.#hasDeletions = false;
+    const isDue = await this.#uploadCopies(files);
     const previousError = this.#deleteError;
     this.#deleteError = undefined;
     try {
       for (const [name, size] of this.#index.entriesWrapping(this.#deleteCursor)) {
         if (this.#stop.signal.aborted) return;
-        if (size !== undefined) continue;
+        if (size !== undefined || !isDue(name)) continue;
         this.#deleteCursor = name;
         await this.#deleteObject(name);
       }
@@ -298,6 +299,17 @@ export class ColdFiles {
       this.#deleteError = `removed files are still in the bucket: ${reason}`;
       if (previousError === undefined) this.#onError(this.#deleteError);
     }
+  }
+
+  /** Uploads what compaction has copied out of removed packs. Returns which removed files may then be deleted. */
+  async #uploadCopies(files: ImmutableFiles): Promise<(name: string) => boolean> {
+    const removed = new Set<string>();
+    for (const [name, size] of this.#index.entries("packs/"))
+      if (size === undefined) removed.add(name);
+    // A bucket at its quota has room only after the deletions. The next upload reports the error.
+    if (removed.size > 0 && this.target !== "disk")
+      await this.#uploadAll(files, []).catch(() => undefined);
+    return (name) => !isPackName(name) || removed.has(name);
   }
 
   async #uploadAll(files: ImmutableFiles, large: Iterable<string> | undefined): Promise<void> {
@@ -391,7 +403,7 @@ export class ColdFiles {
       if (!(await this.#restoreToDisk(files, name, size)) && lost.count++ === 0) lost.first = name;
       this.#remaining--;
     }
-    await this.#deleteRemoved();
+    await this.#deleteRemoved(files);
     if (lost.count === 0) return this.#leaveBucket();
     const others = lost.count === 1 ? "" : `, and so are ${lost.count - 1} more`;
     const reason = `${lost.first} is missing or damaged there${others}; the migration ends once its content is repaired or no longer retained; see: smalti fsck --repair`;

@@ -108,6 +108,26 @@ describe("mishaps with a bucket lose nothing", () => {
 
   const loseIndex = () => rm(join(work, "a", "state"), { recursive: true });
 
+  test("a pack leaves the bucket only after the copies of its live blobs have arrived", async (t) => {
+    const [, erased = assert.fail(), kept = assert.fail()] = await moved();
+    const copies: number[] = [];
+    await during(async (store) => {
+      const bytes = await store.read(kept);
+      const remove = bucket.remove.bind(bucket);
+      t.mock.method(bucket, "remove", (name: string) => {
+        const holders = [...bucket.files.values()].filter((one) =>
+          Buffer.from(one).includes(Buffer.from(bytes)),
+        );
+        if (name.startsWith("packs/")) copies.push(holders.length);
+        return remove(name);
+      });
+      store.erasure.hide(erased);
+      await store.erasure.erase([erased]);
+      await settled(store);
+    });
+    assert.deepEqual(copies, [2]);
+  });
+
   test("a start with another prefix", async () => {
     const all = await moved();
     const other = { bucket: new LastingBucket() };
