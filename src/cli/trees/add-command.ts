@@ -1,7 +1,6 @@
 import type { Command } from "commander";
 import type { PackageOptions } from "../../app/client/repository/index.ts";
 import { additionUpdate } from "../../app/client/update/index.ts";
-import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { withOutput, withTrust } from "../lib/context.ts";
 import { embargoOption, proposeOption } from "./publish-commands.ts";
 import { runUpdate, type UpdateFlags } from "./run-update.ts";
@@ -18,13 +17,6 @@ export function addCommand(program: Command): void {
     .option("--receipt <file>", "save the receipt, an offline proof of publication, to this file")
     .addOption(embargoOption())
     .action(async (target: string, files: readonly string[], flags: UpdateFlags & PackageOptions) =>
-      runUpdate(await additionUpdate(files, target, { ...flags, dateS: sourceDateS() }), flags),
+      runUpdate(await additionUpdate(files, target, flags), flags),
     );
-}
-
-function sourceDateS(): number | undefined {
-  const text = process.env["SOURCE_DATE_EPOCH"];
-  if (!text) return undefined;
-  if (/^\d{1,12}$/.test(text)) return Number(text);
-  throw new ConfigError("USAGE", "SOURCE_DATE_EPOCH must be a number of seconds since 1970");
 }

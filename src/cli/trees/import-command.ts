@@ -198,7 +198,7 @@ async function importOnce(
   const packages = new Map<string, FetchedPackage>();
   const onPackage = (fetched: FetchedPackage): void => {
     if (isAdding) packages.set(fetched.name, fetched);
-    else for (const { error } of fetched.absences) skipAbsent(error, flags);
+    else for (const one of fetched.absences) skipAbsent(one, flags);
   };
   const send = (directory: string, all: PublishFlags): Promise<void> => {
     if (!isAdding) return publish(directory, tree, all);
@@ -243,7 +243,11 @@ async function importOnce(
   });
 }
 
-function skipAbsent(error: Error, { strict }: ImportFlags): void {
+function skipAbsent(
+  { error, isFault }: FetchedPackage["absences"][number],
+  { strict }: ImportFlags,
+): void {
+  if (isFault === true) throw error;
   if (strict !== true) return printStderr(`warning: skipped: ${error.message}`);
   throw new CodedError("SOURCE", `${error.message}; to import the others, add --no-strict`);
 }

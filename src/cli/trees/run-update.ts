@@ -10,7 +10,7 @@ import {
   updateTree,
 } from "../../app/client/update/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
-import { formatLink } from "../../app/shared/genesis/index.ts";
+import { ConfigError, formatLink } from "../../app/shared/genesis/index.ts";
 import { defined, type PublicKey } from "../../core/base/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
 import { type CommonOptions, loadRoleKey, openClient, selectServers } from "../lib/context.ts";
@@ -55,6 +55,7 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
     loadKey: () => (key ??= loadRoleKey(flags, "publisher")),
     warn: printStderr,
     onSlip: warnOfSlip,
+    latestDateS: sourceDateS,
     startReading: () => progressBar("reading", "files"),
     onPreview: (plan) => printPlan(plan, flags),
     beforeSending: async ({ tree, total }, { publicKey: publisher }) => {
@@ -160,4 +161,11 @@ function printResult(
     isJson: flags.output === "json",
     isToSeveral: upload.isToSeveral,
   });
+}
+
+function sourceDateS(): number | undefined {
+  const text = process.env["SOURCE_DATE_EPOCH"];
+  if (!text) return undefined;
+  if (/^\d{1,12}$/.test(text)) return Number(text);
+  throw new ConfigError("USAGE", "SOURCE_DATE_EPOCH must be a number of seconds since 1970");
 }

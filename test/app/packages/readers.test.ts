@@ -96,6 +96,7 @@ for (const [name, bytes, message] of [
   ["a.deb", debOf("aa", "1", { fields: "\nPackage: bash\n" }), /empty line/],
   ["a.deb", debOf("aa", "1", { fields: "VERSION: 2\n" }), /repeats the field version/],
   ["a.deb", debOf("aa", "1", { fields: "Depends: b (>= \n" }), /depends is invalid/],
+  ["a.deb", debOf("aa", "1", { fields: "Depends: b\u00a0(>= 1)\n" }), /not ASCII/],
   ["a.deb", debOf("../aa", "1"), /package is invalid/],
   ["a.deb", debAround({ "control.tar.gz": bomb("padding") }), /unpacks to more than 32 MiB/],
   ["a.tgz", bomb("package/padding"), /unpacks to more than 256 MiB/],

@@ -78,6 +78,14 @@ describe("a witnessed import with --add", () => {
     assert.match(await net.must("ls", "npm/a/-"), /a-1\.0\.0\.tgz/);
   });
 
+  test("a version that returns is listed again, and an outage withdraws nothing", async () => {
+    await offer("a", ["1.0.0", "3.0.0"]);
+    await outputOf(run("npm", "--add", "--package", "a@3.0.0"));
+    await rm(join(work, "npm"), { recursive: true });
+    await failureOf(run("npm", "--add", "--package", "a", "b"), 1, /TOO_MANY_DELETIONS/);
+    assert.deepEqual(await versionsOf("a"), ["1.0.0", "3.0.0"]);
+  });
+
   test("changed bytes are refused by the importer, and without it by the writers", async () => {
     await offer("b", ["1.0.0"], { main: "other" });
     await failureOf(run("npm", "--add", "--package", "b"), 9, /VERSION_EXISTS/);

@@ -1,8 +1,13 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { describe, test } from "node:test";
-import { RepositoryFiles } from "../../../src/app/client/repository/index.ts";
-import { addPackages, removalUpdate, updateTree } from "../../../src/app/client/update/index.ts";
+import { PackageFolder, RepositoryFiles } from "../../../src/app/client/repository/index.ts";
+import {
+  addPackages,
+  folderUpdate,
+  removalUpdate,
+  updateTree,
+} from "../../../src/app/client/update/index.ts";
 import { sessionOf } from "../../../src/app/client/update/publish-directory.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { put } from "../../support/clients/ecosystem.ts";
@@ -105,7 +110,46 @@ describe("package repositories", () => {
     assert.doesNotMatch(await net().must("ls", "foreign"), /pool|removed/);
   });
 
+  test("another tool's index does not let a package vanish from under its entry", async () => {
+    await edit("add", "mixed", await deb("aa"));
+    await edit("publish", await file("Release", Buffer.from("Suite: x")), "mixed/dists/x/");
+    await failureOf(net().run("rm", "mixed/pool"), 1, /FOREIGN_INDEX/);
+  });
+
+  test("a folder removes only the packages whose files it has lost", async () => {
+    const session = sessionOf({
+      trust: open().trust,
+      signer: (await loadKeyFile(net().testnet.publisherKey)).signer,
+      onWarning: () => undefined,
+    });
+    const follow = (pattern = "none") =>
+      updateTree(
+        session,
+        folderUpdate(new PackageFolder(at("in/f"), session.warn), "folder", {
+          delete: true,
+          filter: [{ action: "exclude", pattern }],
+        }),
+      );
+    for (const name of ["cut", "excluded", "gone"]) await file(`f/${name}.deb`, debOf(name, "1"));
+    await file("f/c-1-py3-none-any.whl", wheelOf("c", "1"));
+    await file("f/files/docs/manual-1.zip", Buffer.from("no package"));
+    await follow();
+    assert.equal((await follow()).kind, "unchanged");
+    await edit("add", "folder", await deb("job"));
+    await file("f/cut.deb", Buffer.from("!<arch>"));
+    rmSync(at("in/f/gone.deb"));
+    await follow("excluded.deb");
+    assert.deepEqual(await listed("folder"), [
+      first[2],
+      "cut_1_all.deb",
+      "excluded_1_all.deb",
+      "job_1_all.deb",
+    ]);
+  });
+
   test("an export gives npm the address of the web root", async () => {
+    await publish("static", { "data/index.json": "{}" });
+    await put(at("www/static/data/index.html"), "mine");
     await edit("add", "static", ...(await release(1)));
     await net().must(
       "export",
@@ -115,6 +159,7 @@ describe("package repositories", () => {
       "--external",
       "https://example.org/m",
     );
+    assert.equal(readFileSync(at("www/static/data/index.html"), "utf8"), "mine");
     const { versions } = JSON.parse(readFileSync(at("www/static/b/index.html"), "utf8"));
     assert.equal(versions["1.0.0"].dist.tarball, "https://example.org/m/static/b/-/b-1.0.0.tgz");
   });

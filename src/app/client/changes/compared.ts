@@ -69,6 +69,8 @@ export interface PublisherSession {
   readonly writers: () => readonly string[];
   /** An unchanged directory needs no key. */
   readonly loadKey: () => Promise<Pick<LoadedKey, "publicKey" | "signer">>;
+  /** The latest date that a generated index may have, POSIX seconds. */
+  readonly latestDateS?: () => number | undefined;
   readonly warn: Warn;
   /** Called for a slip in a pattern; possibly several times. */
   readonly onSlip: Warn;

@@ -70,13 +70,9 @@ export async function readPackages(
 }
 
 /** Adds packages to the repository in a directory of a tree. */
-export function compareAddition(
-  packages: readonly LocalPackage[],
-  directory: string,
-  { dateS }: PackageOptions,
-): Compare {
+export function compareAddition(packages: readonly LocalPackage[], directory: string): Compare {
   return ChangeSet.comparing(async (changes, remote) => {
-    const edit = await RepositoryEdit.open(remote, directory, changes, dateS);
+    const edit = await RepositoryEdit.open(remote, directory, changes);
     const { obstacle } = asDirectory(
       await findDestination(remote.client, { ...edit.files.place, path: directory }),
     );

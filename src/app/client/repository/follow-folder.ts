@@ -1,3 +1,4 @@
+import { lstat } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
   BoundedMap,
@@ -9,12 +10,8 @@ import {
 } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { foreignIndexError, formatOfName, formatOfPath } from "../../shared/packages/index.ts";
-import {
-  isBookkeeping,
-  keyFileName,
-  markerDirectory,
-} from "../../shared/repository-layout/index.ts";
+import { foreignIndexError, formatOfName } from "../../shared/packages/index.ts";
+import { isBookkeeping, keyFileName } from "../../shared/repository-layout/index.ts";
 import type {
   Compare,
   Compared,
@@ -24,10 +21,11 @@ import type {
   Warn,
 } from "../changes/index.ts";
 import { compareDirectory } from "../changes/index.ts";
-import { warnOnce } from "../local/index.ts";
+import { excludedBy, warnOnce } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { type LocalPackage, readPackage } from "./add-packages.ts";
 import { ChangeSet } from "./change-set.ts";
+import { ListedPackages, readSources, writeSources } from "./folder-records.ts";
 import { ManagedPaths } from "./managed-paths.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf } from "./repository-files.ts";
@@ -35,8 +33,12 @@ import type { FileLeaf } from "./repository-files.ts";
 /** One comparison of the folder with the tree. */
 interface Pass {
   readonly edit: RepositoryEdit;
-  /** The packages of the tree that no file of the folder has matched yet. */
-  readonly unmatched: Map<string, Leaf>;
+  /** The packages in the indices. */
+  readonly listed: ReadonlyMap<string, FileLeaf>;
+  /** The packages that this pass has found in the folder, with their paths there. */
+  readonly sources: Map<string, string>;
+  /** The files of the folder that could not be added. */
+  readonly skipped: Set<string>;
   /** The new files, by their paths in the folder, and what they and the others change in the tree. */
   readonly inputs: OrderedDifference[];
 }
@@ -54,6 +56,7 @@ const identityOf = (path: string, { digest }: FileLeaf): string =>
 export class PackageFolder {
   /** The public key to publish beside the indices, unless the folder has a file of that name. */
   publicKey: string | undefined;
+  readonly #listed = new ListedPackages();
   readonly #name: string;
   readonly #warn: Warn;
   /** Archives that are no packages, and why others are invalid. */
@@ -70,22 +73,19 @@ export class PackageFolder {
       const { compared, differences, candidates } = await this.#scan(remote, options, hooks);
       const edit = await RepositoryEdit.open(remote, "", changes);
       const paths = new ManagedPaths(edit.files);
-      const formats = await edit.list(markerDirectory);
-      const published = [...(await edit.files.leaves(""))].filter(([path]) =>
-        formats.includes(formatOfPath(path)?.name ?? ""),
-      );
-      const pass: Pass = { edit, unmatched: new Map(published), inputs: [] };
+      const listed = await this.#listed.read(edit.files);
+      const pass: Pass = { edit, listed, sources: new Map(), skipped: new Set(), inputs: [] };
       const packages = await this.#addNew(pass, candidates);
-      for (const [path, leaf] of options.delete === true ? pass.unmatched : []) {
-        await edit.remove(path);
-        pass.inputs.push(difference(path, leaf, undefined));
-      }
+      const hadSources = await removeGone(
+        pass,
+        async (source) =>
+          options.delete === true &&
+          (candidates.has(source)
+            ? !pass.skipped.has(source)
+            : await this.#isGone(source, options, hooks)),
+      );
       await edit.finish();
-      const [isPublished, hasOwnKey] = [
-        new Set(published.map(([path]) => path)),
-        candidates.has(keyFileName),
-      ];
-      if (!hasOwnKey) await this.#writeKey(pass);
+      if (!candidates.has(keyFileName)) await this.#writeKey(pass);
       const plain = differences
         .map((one) => (packages.has(one.path) ? { ...one, after: undefined } : one))
         .filter(
@@ -93,12 +93,16 @@ export class PackageFolder {
             after ??
             (before &&
               options.delete &&
-              !isPublished.has(path) &&
+              !pass.sources.has(path) &&
               !changes.has(path) &&
               path !== keyFileName),
         );
       let isEffective = changes.isEffective;
-      for await (const one of unmanaged(plain, paths, changes)) {
+      for await (const one of unmanaged(
+        plain,
+        paths,
+        (path) => changes.has(path) || listed.has(path),
+      )) {
         pass.inputs.push(one);
         options.into.push(one);
         isEffective = true;
@@ -110,10 +114,25 @@ export class PackageFolder {
       });
       return {
         ...compared,
-        isWalk: compared.localFiles === 0 && published.length > 0,
+        isWalk: compared.localFiles === 0 && hadSources,
         queries: undefined,
       };
     });
+  }
+
+  /** Whether a file that the scan has not read counts as deleted. */
+  async #isGone(
+    source: string,
+    { filter, deleteExcluded }: CompareOptions,
+    hooks: ImportHooks | undefined,
+  ): Promise<boolean> {
+    if (hooks?.defers?.(source) === true) return false;
+    if (deleteExcluded === true) return true;
+    if (excludedBy(filter)(source, false)) return false;
+    return lstat(join(this.#name, source)).then(
+      () => false,
+      (error: unknown) => /^ENO(ENT|TDIR)$/.test(codeOf(error)),
+    );
   }
 
   /** `candidates` are the files that are named like packages, or like the key. */
@@ -152,36 +171,37 @@ export class PackageFolder {
     candidates: ReadonlyMap<string, FileLeaf>,
   ): Promise<ReadonlySet<string>> {
     const known = new Map(
-      [...pass.unmatched].flatMap(([path, leaf]) =>
-        leaf.kind === "file" ? [[identityOf(path, leaf), path] as const] : [],
-      ),
+      Array.from(pass.listed, ([path, leaf]) => [identityOf(path, leaf), path]),
     );
     const packages = new Set<string>();
     for (const [path, leaf] of [...candidates].sort(([a], [b]) => compareText(a, b))) {
       const present = known.get(identityOf(path, leaf));
-      if (present !== undefined) pass.unmatched.delete(present);
+      if (present !== undefined) pass.sources.set(present, path);
       if (present !== undefined || (await this.#add(pass, path, leaf))) packages.add(path);
     }
     return packages;
   }
 
   /** Returns whether the file is a package. One that cannot be added gets a warning. */
-  async #add({ edit, unmatched, inputs }: Pass, path: string, leaf: FileLeaf): Promise<boolean> {
+  async #add(
+    { edit, sources, skipped, inputs }: Pass,
+    path: string,
+    leaf: FileLeaf,
+  ): Promise<boolean> {
     try {
       const found = await this.#read(path, leaf);
       if (found === undefined) return false;
       if (await edit.isTakenDown(found.path, found.leaf))
         throw new CodedError("TAKEN_DOWN", "it was taken down");
-      unmatched.delete(found.path);
       await edit.add(found);
       edit.enter(found);
+      sources.set(found.path, path);
       inputs.push(difference(found.path, await edit.files.file(found.path), found.leaf));
     } catch (error) {
       if (!/^(BAD_PACKAGE|VERSION_EXISTS|TAKEN_DOWN|KIND_CHANGED)$/.test(codeOf(error)))
         throw error;
-      this.#warn(
-        `warning: skipped ${JSON.stringify(path)}: ${messageOf(error)} [${codeOf(error)}]`,
-      );
+      skipped.add(path);
+      this.#warn(`skipped ${JSON.stringify(path)}: ${messageOf(error)} [${codeOf(error)}]`);
     }
     inputs.push(difference(path, await edit.files.file(path), leaf));
     return true;
@@ -208,15 +228,35 @@ export class PackageFolder {
   }
 }
 
+/** Removes the packages whose files have left the folder, and no others. Returns whether the folder had any. */
+async function removeGone(
+  { edit, sources, inputs }: Pass,
+  isGone: (source: string) => Promise<boolean>,
+): Promise<boolean> {
+  const earlier = await readSources(edit);
+  for (const [path, source] of earlier) {
+    const leaf = sources.has(path) ? undefined : await edit.files.file(path);
+    if (leaf === undefined) continue;
+    if (await isGone(source)) {
+      await edit.remove(path);
+      inputs.push(difference(path, leaf, undefined));
+    } else sources.set(path, source);
+  }
+  await writeSources(edit, sources);
+  return earlier.size > 0;
+}
+
 /** Leaves out the deletions of generated files. Throws FOREIGN_INDEX if the folder has one itself. */
 async function* unmanaged(
   differences: readonly OrderedDifference[],
   paths: ManagedPaths,
-  changes: ChangeSet,
+  isTaken: (path: string) => boolean,
 ): AsyncGenerator<OrderedDifference> {
   for (const one of differences) {
     const isManaged =
-      isBookkeeping(one.path) || changes.has(one.path) || (await paths.isGenerated(one.path));
+      isBookkeeping(one.path) ||
+      isTaken(one.path) ||
+      (await paths.generatorOf(one.path)) !== undefined;
     const isIndex = /^(dists\/[^/]+\/(In)?Release|repodata\/repomd\.xml)$/.test(one.path);
     if (one.after !== undefined && (isManaged || isIndex)) throw foreignIndexError(one.path);
     if (!isManaged) yield one;

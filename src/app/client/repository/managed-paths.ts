@@ -22,22 +22,24 @@ export class ManagedPaths {
     this.#states = states;
   }
 
-  /** Returns `undefined` for an ordinary file, and for one that belongs to an index of another tool. */
+  /** Returns `undefined` for an ordinary file, and for an index of another tool. Throws FOREIGN_INDEX for a package beside one. */
   async describe(path: string): Promise<ManagedPath | undefined> {
     const found = await this.#classify(path);
     if (found === undefined || !(await this.#isInUse(found.format))) return undefined;
     try {
       return { ...found, indices: await this.#ownIndices(found.format, path) };
     } catch (error) {
-      if (hasCode(error, "FOREIGN_INDEX")) return undefined;
+      if (found.entryPoint !== undefined && hasCode(error, "FOREIGN_INDEX")) return undefined;
       throw error;
     }
   }
 
-  /** Whether a format in use generates a path. It reads no index. */
-  async isGenerated(path: string): Promise<boolean> {
+  /** The format in use that generates a path. It reads no index. */
+  async generatorOf(path: string): Promise<PackageFormat | undefined> {
     const found = await this.#classify(path);
-    return found?.entryPoint !== undefined && (await this.#isInUse(found.format));
+    return found?.entryPoint !== undefined && (await this.#isInUse(found.format))
+      ? found.format
+      : undefined;
   }
 
   async #isInUse({ name }: PackageFormat): Promise<boolean> {

@@ -1,10 +1,11 @@
-import { codeOf, messageOf } from "../../../core/base/index.ts";
+import { CodedError, codeOf, messageOf } from "../../../core/base/index.ts";
 import type { FetchedPackage } from "../../shared/import/index.ts";
 import type { IndexEntry, UpstreamIndex } from "../../shared/packages/index.ts";
 import { describeUpstream, formatOfPath, withoutMetadata } from "../../shared/packages/index.ts";
 import { removedDirectory } from "../../shared/repository-layout/index.ts";
 import type { Compare, Warn } from "../changes/index.ts";
 import { compareDirectory } from "../changes/index.ts";
+import { defaultMaxDelete } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type PackageContent, RepositoryEdit } from "./repository-edit.ts";
@@ -27,7 +28,10 @@ interface Merge {
 }
 
 /** Adds the fetched versions to a repository, and follows the registry's withdrawals. It deletes no package. */
-export function compareImport({ directory, packages, isKeeping }: FetchedPackages): Compare {
+export function compareImport(
+  { directory, packages, isKeeping }: FetchedPackages,
+  maxDelete: number = defaultMaxDelete,
+): Compare {
   return ChangeSet.comparing(async (changes, remote, options) => {
     const differences: OrderedDifference[] = [];
     const { close, localFile, treeRoot } = await compareDirectory(
@@ -37,7 +41,9 @@ export function compareImport({ directory, packages, isKeeping }: FetchedPackage
     );
     close?.();
     const edit = await RepositoryEdit.open(remote, "", changes);
-    const staged = new Map(differences.map(({ path, after }) => [path, after]));
+    const staged = new Map(
+      differences.flatMap(({ path, after }) => (after ? [[path, after]] : [])),
+    );
     const contentOf = async (path: string): Promise<PackageContent | undefined> => {
       const leaf = staged.has(path) ? staged.get(path) : await edit.files.file(path);
       return leaf?.kind === "file"
@@ -49,19 +55,28 @@ export function compareImport({ directory, packages, isKeeping }: FetchedPackage
       remote.warn(`warning: skipped: ${messageOf(error)}`);
     };
     await edit.prepare(packages.flatMap(({ files }) => files));
+    let emptied = 0;
     for (const one of packages)
-      await mergePackage(one, { edit, isKeeping, warn: remote.warn, refuse, contentOf });
+      if (await mergePackage(one, { edit, isKeeping, warn: remote.warn, refuse, contentOf }))
+        emptied++;
+    if (emptied > Math.max(1, maxDelete * packages.length))
+      throw new CodedError(
+        "TOO_MANY_DELETIONS",
+        `the registry lacks ${emptied} of ${packages.length} packages, and may be failing; nothing was changed. If it has withdrawn them: --max-delete 100%`,
+      );
     await edit.finish();
     return { treeRoot, localFiles: packages.length };
   });
 }
 
-async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void> {
+/** Returns whether the package has lost all its entries. */
+async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<boolean> {
   const { edit, isKeeping, warn } = merge;
   const upstream = describeUpstream(fetched);
   const { index, format, offers } = upstream;
   const listed = new Map(await format.read(index, edit));
   await refuseUnknown(fetched, upstream, merge);
+  if (offers.size === 0 && fetched.absences.some(({ isFault }) => isFault)) return false;
   for (const [path, old] of listed) {
     const offer = offers.get(path);
     if (offer === undefined)
@@ -74,12 +89,36 @@ async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void
       text: offer || isKeeping ? upstream.refresh(old, offer?.text) : undefined,
     });
   }
-  const files = new Set(fetched.files);
+  await addOffers(upstream, { files: new Set(fetched.files), listed }, merge);
+  return !isKeeping && listed.size > 0 && offers.size === 0;
+}
+
+/** Adds the fetched files, and lists those again whose withdrawal has ended. */
+async function addOffers(
+  { index, offers, directory, describes }: UpstreamIndex,
+  {
+    files,
+    listed,
+  }: { readonly files: ReadonlySet<string>; readonly listed: ReadonlyMap<string, string> },
+  merge: Merge,
+): Promise<void> {
+  const { edit, refuse } = merge;
+  const stored = await edit.files.leaves(directory);
+  const hasReturned = async (path: string, text: string): Promise<boolean> => {
+    const leaf = listed.has(path) ? undefined : stored.get(path);
+    return (
+      leaf?.kind === "file" &&
+      !(await edit.isTakenDown(path, leaf)) &&
+      describes(text, leaf.digest, () => edit.read(path))
+    );
+  };
   for (const [path, { source, text }] of offers)
-    if (files.has(source))
-      await addVersion({ index, path, text }, { source, isListed: listed.has(path) }, merge).catch(
-        merge.refuse,
-      );
+    if (files.has(source) || (await hasReturned(path, text)))
+      await addVersion(
+        { index, path, text },
+        { source: files.has(source) ? source : path, isListed: listed.has(path) },
+        merge,
+      ).catch(refuse);
 }
 
 /** What neither the registry nor this repository has ever had is probably mistyped. */
@@ -88,12 +127,13 @@ async function refuseUnknown(
   { directory, hasVersion }: UpstreamIndex,
   { edit, refuse }: Merge,
 ): Promise<void> {
-  for (const { version, error } of absences) {
+  for (const { version, error, isFault } of absences) {
     const names = [
       ...(await edit.list(directory)),
       ...(await edit.list(`${removedDirectory}/${directory}`)),
     ];
-    if (!names.some((name) => version === undefined || hasVersion(name, version))) refuse(error);
+    if (isFault || !names.some((name) => version === undefined || hasVersion(name, version)))
+      refuse(error);
   }
 }
 

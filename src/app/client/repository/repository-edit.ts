@@ -9,6 +9,7 @@ import {
   versionExistsError,
 } from "../../shared/packages/index.ts";
 import {
+  keyFileName,
   markerDirectory,
   removalRecord,
   removedDirectory,
@@ -55,15 +56,15 @@ export class RepositoryEdit implements RepositoryDraft {
     this.timeS = timeS;
   }
 
-  /** Begins an edit of the newest state. New indices are dated `dateS` at the latest. */
+  /** Begins an edit of the newest state. */
   static async open(
     remote: Remote,
     directory: string,
     changes: ChangeSet,
-    dateS: number = Number.POSITIVE_INFINITY,
   ): Promise<RepositoryEdit> {
     await requireState(remote);
     const head = await remote.head;
+    const dateS = remote.latestDateS?.() ?? Number.POSITIVE_INFINITY;
     const timeS = Math.min(dateS, head?.leaseS || Math.floor(Date.now() / 1000));
     return new RepositoryEdit(new RepositoryFiles({ ...remote, head, directory }), changes, timeS);
   }
@@ -122,6 +123,7 @@ export class RepositoryEdit implements RepositoryDraft {
     const identity = packageIdentity(path);
     if ((this.#added.get(identity) ?? leaf.digest) !== leaf.digest)
       throw versionExistsError(path, "is given twice");
+    if (path.startsWith(`${keyFileName}/`)) throw inTheWay(this.files.inTree(keyFileName));
     await refuseOtherBytes(path, leaf.digest, this.files);
     for (const above of directoriesAbove(path))
       if (((await this.files.entry(above))?.kind ?? "directory") !== "directory")

@@ -24,7 +24,7 @@ export interface RepositoryPlace {
 /** Reads and verifies the files of a repository. */
 export class RepositoryFiles implements RepositoryView {
   readonly place: RepositoryPlace;
-  /** Bound: the paths of one update. */
+  /** Bound: the paths that one update reads. */
   readonly #entries = new Map<string, Entry | undefined>();
   /** Bound: `cachedBytesMax`, and one more file. */
   readonly #contents = new Map<Digest, Buffer>();
@@ -77,7 +77,9 @@ export class RepositoryFiles implements RepositoryView {
     const entry = await this.entry(path);
     const below =
       entry?.kind === "directory" ? await this.place.client.leavesBelow(entry.root) : [];
-    return new Map([...below].map(([name, leaf]) => [joinTreePath(path, name), leaf]));
+    const leaves = new Map([...below].map(([name, leaf]) => [joinTreePath(path, name), leaf]));
+    for (const [name, leaf] of leaves) this.#entries.set(name, leaf);
+    return leaves;
   }
 
   async read(path: string): Promise<Buffer | undefined> {

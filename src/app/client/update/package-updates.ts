@@ -37,7 +37,7 @@ export async function additionUpdate(
   const { tree, path: directory } = parseAddress(target);
   const packages = await readPackages(files, options);
   const builtPaths = new Set(packages.map(({ path }) => joinTreePath(directory, path)));
-  return packageUpdate(tree, compareAddition(packages, directory, options), {
+  return packageUpdate(tree, compareAddition(packages, directory), {
     ...options,
     builtPaths,
     maxDelete: 1,
@@ -59,7 +59,7 @@ export function mergeUpdate(
   tree: string,
   options: UpdateOptions,
 ): TreeUpdate {
-  return packageUpdate(tree, compareImport(fetched), options);
+  return packageUpdate(tree, compareImport(fetched, options.maxDelete), options);
 }
 
 /** Who adds packages, and where. The options of `smalti add` keep their meaning. */
@@ -81,7 +81,10 @@ export async function addPackages(
   options: AddPackagesOptions,
 ): Promise<PublishDirectoryResult> {
   options.signal?.throwIfAborted();
-  const result = await updateTree(sessionOf(options), await additionUpdate(files, target, options));
+  const result = await updateTree(
+    { ...sessionOf(options), latestDateS: () => options.dateS },
+    await additionUpdate(files, target, options),
+  );
   return {
     ...result.plan.counts,
     published: result.kind === "published" ? result.published : undefined,

@@ -48,7 +48,7 @@ async function listUnrecorded(
   { isGenerated, maxDelete, expected, onExtraneous }: ScanOptions,
   into: Spool<string>,
 ): Promise<void> {
-  const isOwn = (path: string): boolean => isGenerated(path) && ledger.get(path) === undefined;
+  const isOwn = (path: string): boolean => ledger.get(path) === undefined && isGenerated(path);
   let total = 0;
   let extraneous = 0;
   for await (const { prefix, files } of pairDirectories(Readable.from([]), directory.root, {

@@ -9,9 +9,16 @@ import { type ExportedTree, saveRecord } from "./stored-files.ts";
 
 const packumentBytesMax = 64 * 1024 * 1024;
 
-/** Whether a file may have been written by {@link writePackuments}. */
-export function isStaticPackument({ ledger }: ExportedTree, path: string): boolean {
-  return path.endsWith("/index.html") && ledger.get(path.replace(/html$/, "json")) !== undefined;
+/** How a generated file begins. */
+const ownPrefix = '{"_smalti":1,';
+
+/** Whether {@link writePackuments} has written a file, and will keep it current. */
+export function isStaticPackument(tree: ExportedTree, path: string): boolean {
+  return (
+    path.endsWith("/index.html") &&
+    tree.ledger.get(path.replace(/html$/, "json")) !== undefined &&
+    readText(tree, path).startsWith(ownPrefix)
+  );
 }
 
 /** Returns the directories of the npm packages among some records. */
@@ -40,11 +47,12 @@ function writePackument({ tree, staging }: Placement, name: string, external: st
   const record = ledger.get(path);
   if (record?.wanted || directory.stat(path)?.isDirectory()) return;
   const text = packumentFor(tree, name, `${external}/${encodePath(`${tree.name}/${name}`)}`);
-  if (text === undefined && record === undefined) directory.remove(path);
-  if (text === undefined) return;
+  const old = readText(tree, path);
+  if (text === undefined && !old.startsWith(ownPrefix)) return;
   // A run without the option has taken the file for a deleted one.
   if (record) ledger.transact([record], () => saveRecord(tree, { ...record, stored: undefined }));
-  if (readText(tree, path) !== text) replace({ tree, staging }, path, text);
+  if (text === undefined) directory.remove(path);
+  else if (old !== text) replace({ tree, staging }, path, text);
 }
 
 function replace(
@@ -74,7 +82,7 @@ function packumentFor(tree: ExportedTree, name: string, url: string): string | u
   );
   try {
     // Browsers take this file for HTML.
-    return JSON.stringify(packument).replaceAll("<", "\\u003c");
+    return ownPrefix + JSON.stringify(packument).slice(1).replaceAll("<", "\\u003c");
   } catch {
     // It is nested too deeply, which must not stop the export.
     return undefined;

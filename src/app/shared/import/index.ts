@@ -11,7 +11,7 @@
 export { withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";
 export type { Packument } from "./npm/npm-packument.ts";
-export { tarballName } from "./npm/npm-packument.ts";
+export { isLatest, tarballName } from "./npm/npm-packument.ts";
 export {
   openSource,
   parseSourceKind,
@@ -23,7 +23,7 @@ export { PublishedFiles } from "./published-files.ts";
 export type { Project, ProjectFile } from "./pypi/pypi-page.ts";
 export { pageKinds, writePage } from "./pypi/pypi-page.ts";
 export { canonicalVersion, matches, normaliseName, versionOf } from "./pypi/pypi-version.ts";
-export { tryReadPage } from "./pypi/pypi-witness.ts";
+export { fileAgrees, tryReadPage } from "./pypi/pypi-witness.ts";
 export type {
   Claim,
   FetchedPackage,
@@ -33,3 +33,4 @@ export type {
   Source,
   UpdateContent,
 } from "./source.ts";
+export { SourceError } from "./source-error.ts";

@@ -2,8 +2,8 @@ import { BoundedMap } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import type { Packument } from "./npm/npm-packument.ts";
 import type { PublishedFiles } from "./published-files.ts";
-import type { Project } from "./pypi/pypi-page.ts";
-import type { SourceError } from "./source-error.ts";
+import type { UpstreamPage } from "./pypi/pypi-witness.ts";
+import { SourceError } from "./source-error.ts";
 
 /** Kinds of external archives that a tree can follow. */
 export const sourceKinds = ["dir", "rsync", "http", "apt", "npm", "pypi", "git"] as const;
@@ -44,12 +44,14 @@ interface ImportFilter {
 /** A package as a registry describes it; without a document if the registry lacks it. */
 export type RegistryPackage = { readonly name: string } & (
   | { readonly kind: "npm"; readonly packument: Packument | undefined }
-  | { readonly kind: "pypi"; readonly page: Project | undefined }
+  | { readonly kind: "pypi"; readonly page: UpstreamPage | undefined }
 );
 
 /** A requested package or version that the registry lacks. */
 export interface Absence {
   readonly version?: string;
+  /** Whether the registry's response is unusable, which is no withdrawal. */
+  readonly isFault?: boolean;
   readonly error: SourceError;
 }
 
@@ -58,6 +60,17 @@ export type FetchedPackage = RegistryPackage & {
   readonly files: readonly string[];
   readonly absences: readonly Absence[];
 };
+
+/** Returns a handler that confines an error to its package, if the result is merged into a repository. */
+export function recordingFault(
+  absences: Absence[],
+  { isAdding }: ImportProgress,
+): (error: unknown) => undefined {
+  return (error) => {
+    if (isAdding !== true || !(error instanceof SourceError)) throw error;
+    absences.push({ error, isFault: true });
+  };
+}
 
 /** Passes a package to `onPackage`. Without that listener, it throws the first absence. */
 export function reportPackage(fetched: FetchedPackage, { onPackage }: ImportProgress): void {

@@ -123,6 +123,7 @@ export const aptFormat: PackageFormat = {
   extension: /\.deb$/,
   packagePath: /^pool\/([^/]+)\/\1_[^/_]+_[^/_]+\.deb$/,
   inspect: inspectDeb,
+  identityOf: (path) => path.replace(/(?<!\d)0+(?=\d)/g, "").replace(/-0(?=_[^_]+$)/, ""),
   async entryPointOf(path) {
     const suite = /^dists\/[^/]+(?=\/((In)?Release(\.gpg)?$|[^/]+\/binary-))/.exec(path)?.[0];
     return path === "dists/superseded" ? path : suite && `${suite}/Release`;

@@ -56,7 +56,7 @@ async function readTar(pieces: AsyncIterable<Uint8Array>, wanted: RegExp): Promi
     for await (const member of tar) {
       const { type, size = 0, name: written } = member.header;
       const name = written.replace(/^(\.\/)+/, "");
-      characters += name.length;
+      characters += written.length;
       demand(
         ++count <= membersMax.count && characters <= membersMax.characters,
         "it has too many files",

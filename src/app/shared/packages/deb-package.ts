@@ -16,7 +16,10 @@ const arMembersMax = 16;
 /** apt fails on the whole index if one entry outgrows its buffer of a mebibyte. */
 const stanzaBytesMax = 512 * 1024;
 /** The fields that describe the file, or its installation. */
-const reservedField = /^(filename|size|md5sum|sha\d+|status|config-version)$/;
+const reservedField = /^(filename|size|md5sum|sha\d+|description-md5|status|config-version)$/;
+/** Further fields that apt interprets. One that it cannot parse makes the whole index unusable. */
+const simpleField =
+  /^(package|version|architecture|source|section|priority|multi-arch|essential|installed-size)$/;
 const relationField =
   /^((pre-)?depends|recommends|suggests|enhances|breaks|conflicts|replaces|provides)$/;
 const relation = /^[a-z0-9][\w+.-]*(:[a-z0-9-]+)?\s*(\(\s*(<[<=]?|>[>=]?|=)\s*[\w.+:~-]+\s*\))?$/i;
@@ -63,6 +66,18 @@ async function readControl({ file, size }: PackageFile): Promise<string> {
   }
 }
 
+function checkValue(name: string, text: string): void {
+  demand(
+    !(relationField.test(name) || simpleField.test(name)) || !/[^\t\n -~]/.test(text),
+    `its field ${name} is not ASCII`,
+  );
+  demand(!simpleField.test(name) || text.length <= 1024, `its field ${name} is too long`);
+  const value = text.slice(name.length + 1).trim();
+  if (relationField.test(name) && value !== "")
+    for (const one of value.split(name === "provides" ? "," : /[,|]/))
+      validField(`field ${name}`, one.trim(), relation);
+}
+
 /** Returns the text of each field by its name in lower case. No field can end the entry, or stand in for another. */
 function parseControl(control: string): ReadonlyMap<string, string> {
   demand(
@@ -82,10 +97,7 @@ function parseControl(control: string): ReadonlyMap<string, string> {
       !reservedField.test(name),
       `its control file has the field ${name}, which only an index may have`,
     );
-    const value = text.slice(name.length + 1).trim();
-    if (relationField.test(name) && value !== "")
-      for (const one of value.split(name === "provides" ? "," : /[,|]/))
-        validField(`field ${name}`, one.trim(), relation);
+    checkValue(name, text);
     fields.set(name, text);
   }
   return fields;

@@ -19,7 +19,7 @@ export interface NpmEntry {
 }
 
 /** Every later edit must be able to write a manifest again, and clients download those of all versions. */
-const manifestMax = { depth: 32, bytes: 1024 * 1024 };
+const manifestMax = { depth: 32, objects: 30_000, bytes: 1024 * 1024 };
 
 /** The path of a version in a repository. */
 export const tarballPath = (name: string, version: string): string =>
@@ -52,6 +52,10 @@ export async function inspectNpm(file: PackageFile): Promise<InspectedPackage | 
   const { names, content } = await readTarball(file, /^[^/]+\/package\.json$/);
   if (content === undefined) return undefined;
   demand(content.length <= manifestMax.bytes, "its package.json is longer than 1 MiB");
+  demand(
+    content.filter((byte) => byte === 0x7b || byte === 0x5b).length <= manifestMax.objects,
+    "its package.json has too many objects",
+  );
   const json: unknown = JSON.parse(new TextDecoder().decode(content));
   demand(
     isObject(json) && isShallow(json, manifestMax.depth),

@@ -94,7 +94,7 @@ export function validField(name: string, value: unknown, pattern: RegExp): strin
 export function foreignIndexError(path: string): CodedError {
   return new CodedError(
     "FOREIGN_INDEX",
-    `${JSON.stringify(path)} belongs to an index that another tool wrote or changed; nothing was changed. Keep using that tool, or add the package files to a new tree`,
+    `${JSON.stringify(path)} belongs to an index that another tool wrote or changed; nothing was changed. Keep using that tool, remove that index, or add the package files to a new tree`,
   );
 }
 

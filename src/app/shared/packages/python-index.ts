@@ -20,6 +20,14 @@ export function pythonEntries(
   return files.map((file) => [`files/${name}/${file.filename}`, pythonEntry(file)]);
 }
 
+function pageOf(name: string, files: readonly ProjectFile[]): Project {
+  // A page with versions must have all sizes (PEP 700).
+  const versions = files.every(({ size }) => size !== undefined)
+    ? [...new Set(files.map(({ filename }) => versionOf(filename, name)))]
+    : undefined;
+  return { files, versions, status: undefined, invalid: [] };
+}
+
 async function read(
   index: string,
   view: RepositoryView,
@@ -30,7 +38,8 @@ async function read(
   );
   if (await view.entry("simple/index.html")) throw foreignIndexError("simple/index.html");
   if (json === undefined && html === undefined) return [];
-  const page = tryReadPage("json", json ?? "");
+  const files = tryReadPage("json", json ?? "")?.files;
+  const page = files && pageOf(name, files);
   if (
     page === undefined ||
     writePage("json", name, page) !== json ||
@@ -48,10 +57,9 @@ export const pythonFormat: PackageFormat = {
   inspect: inspectPython,
   identityOf(path) {
     const file = path.slice(path.lastIndexOf("/") + 1);
-    const kind = file.endsWith(".whl")
-      ? file.split("-").slice(2).join("-")
-      : file.replace(/.*?(-py\d.*|\.\w+)$/, "$1");
-    return `${canonicalVersion(versionOf(file, nameOf(path)))} ${kind.toLowerCase()}`;
+    const version = versionOf(file, nameOf(path));
+    const kind = file.slice(file.indexOf(version, nameOf(path).length) + version.length);
+    return `${canonicalVersion(version)} ${kind.toLowerCase()}`;
   },
   async entryPointOf(path) {
     if (path.endsWith(".metadata") && this.packagePath.test(path.slice(0, -9)))
@@ -69,11 +77,7 @@ export const pythonFormat: PackageFormat = {
         applyEdit(await read(index, draft), edit),
         ([, text]) => JSON.parse(text) as ProjectFile,
       );
-      // A page with versions must have all sizes (PEP 700).
-      const versions = files.every(({ size }) => size !== undefined)
-        ? [...new Set(files.map(({ filename }) => versionOf(filename, name)))]
-        : undefined;
-      const page = { files, versions, status: undefined, invalid: [] };
+      const page = pageOf(name, files);
       for (const kind of pageKinds)
         await draft.write(
           `simple/${name}/index.${kind}`,

@@ -10,9 +10,7 @@ const wheelName = /^[\w.]+-[\w.!+]+(-\d[\w.]*)?(-[\w.]+){3}\.whl$/;
 
 function fieldOf(metadata: Buffer, name: string): string | undefined {
   const [head = ""] = metadata.toString().split(/\r?\n\r?\n/, 1);
-  const lines = head
-    .split(/\r?\n(?![ \t])/)
-    .filter((line) => line.toLowerCase().startsWith(`${name}:`));
+  const lines = head.match(new RegExp(`(?<![^\\n])${name}:[^]*?(?=\\n(?![ \\t])|$)`, "gi")) ?? [];
   demand(lines.length <= 1, `its metadata repeats the field ${name}`);
   return lines[0]?.slice(name.length + 1).trim() || undefined;
 }

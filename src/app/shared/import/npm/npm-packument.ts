@@ -108,7 +108,7 @@ function isSubset<T>(
 }
 
 /** The tag may name another version only if the subset lacks the latest one. It must then name the subset's newest. */
-function isLatest(latest: string, subset: Packument, upstream: Packument): boolean {
+export function isLatest(latest: string, subset: Packument, upstream: Packument): boolean {
   const upstreamLatest = upstream["dist-tags"]["latest"];
   if (latest === upstreamLatest) return true;
   const isOmitted = upstreamLatest === undefined || !Object.hasOwn(subset.versions, upstreamLatest);

@@ -12,6 +12,7 @@ import {
   type Mismatch,
   memoise,
   missingAtSource,
+  recordingFault,
   reportPackage,
   type Source,
   type UpdateContent,
@@ -239,7 +240,11 @@ async function fetchPackage(
     if (manifest === undefined) continue;
     const path = `${name}/-/${tarballName(upstream.name, version, manifest.dist.tarball)}`;
     const hashes = [integrityOf(manifest), ...locked].filter((hash) => hash !== undefined);
-    if (await fetchTarball(context, { url: manifest.dist.tarball, path, hashes }))
+    if (
+      await fetchTarball(context, { url: manifest.dist.tarball, path, hashes }).catch(
+        recordingFault(absences, context.progress),
+      )
+    )
       fetched.set(version, path);
   }
   if (fetched.size === 0) return { files: [], absences };
@@ -267,7 +272,8 @@ function resolveVersions(
         `the registry has no version of ${name}; it may have been unpublished`,
       ),
     });
-  if (requests.length === 0) return new Map(available.map((version) => [version, []]));
+  if (requests.length === 0 || available.length === 0)
+    return new Map(available.map((version) => [version, []]));
   const versions = new Map<string, readonly string[]>();
   for (const { version: requested, integrity } of requests) {
     const tags = upstream["dist-tags"];

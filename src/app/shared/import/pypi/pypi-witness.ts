@@ -21,7 +21,7 @@ export function matchesUpstream(
   const allFilesAgree = (view: (file: ProjectFile) => ProjectFile): boolean =>
     page.files.every((claimed) => {
       const file = upstreamFiles.get(claimed.filename);
-      return file !== undefined && agrees(claimed, view(file), upstream.kind);
+      return file !== undefined && fileAgrees(claimed, view(file), upstream.kind);
     });
   return (
     isSameStatus(page.status, upstream.status) &&
@@ -62,7 +62,7 @@ const asReadByRelease02 = (file: ProjectFile): ProjectFile => ({
  * Whether a page's entry for a file agrees with the index. It may omit only what does not affect the choice of a
  * version. It may add only what an HTML index cannot express, because the importer may have read a JSON one.
  */
-function agrees(claimed: ProjectFile, actual: ProjectFile, kind: PageKind): boolean {
+export function fileAgrees(claimed: ProjectFile, actual: ProjectFile, kind: PageKind): boolean {
   const isSameOrAbsent = (key: "size" | "uploadTime" | "provenance"): boolean =>
     claimed[key] === undefined ||
     claimed[key] === actual[key] ||

@@ -14,6 +14,7 @@ import {
   type Mismatch,
   memoise,
   missingAtSource,
+  recordingFault,
   reportPackage,
   type Source,
   type UpdateContent,
@@ -100,13 +101,15 @@ export class PypiSource implements Source {
           upstream && selectVersions(upstream, { name, versions, index: this.#url }, absences);
         const isGone =
           selected === undefined || (absences.length > 0 && selected.files.length === 0);
+        const fetchLocked = async (project: Project): Promise<readonly string[]> =>
+          fetchProject(
+            { web, staging, progress },
+            name,
+            withLockedFiles(name, project, this.#locked),
+          );
         const files = isGone
           ? []
-          : await fetchProject(
-              { web, staging, progress },
-              name,
-              withLockedFiles(name, selected, this.#locked),
-            );
+          : ((await fetchLocked(selected).catch(recordingFault(absences, progress))) ?? []);
         reportPackage({ kind: "pypi", name, page: upstream, files, absences }, progress);
       });
       return await staging.finish();
@@ -183,7 +186,7 @@ function extraBytesMax({ kind, files }: UpstreamPage): number {
 
 /** Reduces a page to the requested versions. Adds those that have no files to `absences`. */
 function selectVersions(
-  upstream: Project,
+  upstream: UpstreamPage,
   {
     name,
     versions,
@@ -195,6 +198,8 @@ function selectVersions(
   if (upstream.status?.status === "quarantined") return upstream;
   if (upstream.files.length + upstream.invalid.length === 0)
     absences.push({
+      // It may be any page, such as a notice of maintenance.
+      isFault: upstream.kind === "html",
       error: new SourceError(
         `${index}/${name}/ lists no files; the address must be the one for pip's --index-url, such as https://pypi.org/simple`,
       ),
