@@ -20,6 +20,7 @@ function sources(directory: string): string[] {
 
 /** Words in capitals that are not error codes. */
 const others = new Set([
+  "SOURCE_DATE_EPOCH",
   "SMALTI_HOME",
   "SMALTI_GENESIS",
   "SMALTI_KEY",

@@ -70,7 +70,7 @@ export async function takeDown(argument: string, options: TakedownOptions): Prom
     versions.length > 0
       ? versions
       : [digestTarget(argument, options) ?? (await pathTarget(argument, context, options))];
-  const results: object[] = [];
+  const results: NoticeResult[] = [];
   for (const target of targets)
     results.push(
       await takeDownFile({ content: target.content, path: target.path }, context, options),
@@ -89,7 +89,7 @@ async function takeDownFile(
   target: TakedownTarget,
   context: Context,
   options: TakedownOptions,
-): Promise<object> {
+): Promise<NoticeResult> {
   const trees = isAdministrator(context) ? [] : publisherScope(context, target.path);
   const subject = { ...target, trees, lifts: 0 };
   const existing = (await context.board.about(target.content)).find(
@@ -201,7 +201,17 @@ async function passOn(notice: Takedown, { proposal, dryRun }: TakedownOptions): 
   return `send ${proposal} to the next signer, who runs the same command`;
 }
 
-function resultOf({ content, path, trees, lifts }: Subject, number: number | undefined): object {
+interface NoticeResult extends Pick<Subject, "path" | "trees"> {
+  readonly number: number | null;
+  readonly height: number | null;
+  readonly sha256: string;
+  readonly lifts: number | null;
+}
+
+function resultOf(
+  { content, path, trees, lifts }: Subject,
+  number: number | undefined,
+): NoticeResult {
   return {
     number: number ?? null,
     height: number ?? null,

@@ -75,7 +75,7 @@ export async function rpmOf(directory: string, name: string, fields = ""): Promi
   const head = `Name: ${name}\nVersion: 1\nRelease: 1\nSummary: a <b> & c\nLicense: MIT\nBuildArch: noarch\n${fields}`;
   await put(
     spec,
-    `${head}%description\nd\n%install\ninstall -Dm644 ${spec} %{buildroot}/opt/${name}\n%files\n/opt/${name}\n`,
+    `${head}%description\ntext\n%install\ninstall -Dm644 ${spec} %{buildroot}/opt/${name}\n%files\n/opt/${name}\n`,
   );
   const macros = [`_topdir ${directory}`, `_dbpath ${directory}/db`, "__os_install_post %{nil}"];
   await must("rpmbuild", ["-bb", ...macros.flatMap((macro) => ["--define", macro]), spec]);

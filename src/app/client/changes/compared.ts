@@ -127,6 +127,7 @@ export interface Sink {
   push(difference: OrderedDifference): void;
 }
 
+/** What a comparison selects, and where its differences go. */
 export interface CompareOptions extends LocalFlags {
   readonly omissions: Omissions;
   readonly into: Sink;

@@ -33,6 +33,7 @@ const packumentSchema = v.object({
   // `unpublished` is an object.
   time: v.optional(v.pipe(anyRecord, v.transform(keepValid(v.string())))),
 });
+/** A registry's document about one package. */
 export type Packument = v.InferOutput<typeof packumentSchema>;
 
 /** Parses a packument (npm's metadata document for a package). Throws {@link SourceError} if it is malformed. */
