@@ -207,7 +207,8 @@ export class ColdCache {
       if (this.#deps.signal.aborted) return;
       const stats = await stat(this.#path(name)).catch(() => undefined);
       // A previous process ended between the two calls of truncate in `#evictFile`.
-      if (stats !== undefined && stats.size < size) await truncate(this.#path(name), size);
+      if (stats !== undefined && stats.size < size && this.#deps.index.sizeOf(name) === size)
+        await truncate(this.#path(name), size);
       this.#localBytes += (stats?.blocks ?? 0) * 512;
     }
   }

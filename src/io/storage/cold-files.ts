@@ -10,6 +10,7 @@ import { ColdIndex } from "./cold-index.ts";
 import { recoverFromBucket, syncFile } from "./cold-recovery.ts";
 import { localPath } from "./large-directory.ts";
 import { type Adopt, isPackName, salvagePacks } from "./pack-salvage.ts";
+import { RemovedPacks } from "./removed-packs.ts";
 
 /** Most concurrent uploads. */
 const uploadConcurrency = 4;
@@ -33,6 +34,8 @@ export interface ImmutableFiles {
   /** Makes suspects of the stored blobs in a file that the local disk does not have intact. */
   findSuspects(name: string, size: number): Promise<void>;
   readonly adopt: Adopt;
+  /** Makes all small blobs so far part of immutable packs. */
+  seal(): Promise<void>;
 }
 
 /**
@@ -43,6 +46,7 @@ export class ColdFiles {
   readonly #directory: string;
   readonly #index: ColdIndex;
   readonly #bucket: ClaimedBucket;
+  readonly #removedPacks: RemovedPacks;
   readonly #volumes: BlobVolumes;
   readonly cache: ColdCache;
   readonly #onError: (reason: string) => void;
@@ -81,6 +85,7 @@ export class ColdFiles {
   ) {
     this.#directory = directory;
     this.#index = new ColdIndex(options.index);
+    this.#removedPacks = new RemovedPacks(this.#index);
     this.#bucket = options.bucket;
     this.#volumes = options.volumes;
     this.cache = new ColdCache({
@@ -176,6 +181,7 @@ export class ColdFiles {
   /** Reports that a file was removed. It is deleted from the bucket as soon as that is reachable. */
   scheduleDeletion(name: string): void {
     if (this.#index.sizeOf(name) !== undefined) this.#delete(name);
+    else if (isPackName(name)) this.#onRemoved(name);
   }
 
   /** Also deletes an object that the index lacks, because it is suspect or the response to its upload was lost. */
@@ -185,6 +191,11 @@ export class ColdFiles {
 
   #delete(name: string): void {
     this.#index.set(name, "remove");
+    this.#onRemoved(name);
+  }
+
+  #onRemoved(name: string): void {
+    if (isPackName(name)) this.#removedPacks.onRemoved();
     this.#hasDeletions = true;
     this.notifyWork();
   }
@@ -283,7 +294,10 @@ export class ColdFiles {
   async #deleteRemoved(files: ImmutableFiles): Promise<void> {
     if (!this.#hasDeletions) return;
     this.#hasDeletions = false;
-    const isDue = await this.#uploadCopies(files);
+    const isDue = await this.#removedPacks.release({
+      seal: () => files.seal(),
+      upload: () => this.#uploadAll(files, []),
+    });
     const previousError = this.#deleteError;
     this.#deleteError = undefined;
     try {
@@ -299,17 +313,6 @@ export class ColdFiles {
       this.#deleteError = `removed files are still in the bucket: ${reason}`;
       if (previousError === undefined) this.#onError(this.#deleteError);
     }
-  }
-
-  /** Uploads what compaction has copied out of removed packs. Returns which removed files may then be deleted. */
-  async #uploadCopies(files: ImmutableFiles): Promise<(name: string) => boolean> {
-    const removed = new Set<string>();
-    for (const [name, size] of this.#index.entries("packs/"))
-      if (size === undefined) removed.add(name);
-    // A bucket at its quota has room only after the deletions. The next upload reports the error.
-    if (removed.size > 0 && this.target !== "disk")
-      await this.#uploadAll(files, []).catch(() => undefined);
-    return (name) => !isPackName(name) || removed.has(name);
   }
 
   async #uploadAll(files: ImmutableFiles, large: Iterable<string> | undefined): Promise<void> {

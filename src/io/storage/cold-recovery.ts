@@ -24,6 +24,8 @@ export async function recoverFromBucket(directory: string, deps: RecoveryDeps): 
     else if ((await extendFile(localPath(directory, name), bytes)) === bytes)
       deps.index.set(name, bytes);
   }
+  // An unfinished migration was ordered for other volumes, and these may be empty mount points.
+  if (packs.size > 0 || !deps.index.isEmpty) deps.index.target = "s3";
   if (packs.size === 0) return 0;
   await recoverPacks(directory, packs, deps);
   return highestNumber(packs.keys()) + 1;

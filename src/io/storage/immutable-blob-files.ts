@@ -1,6 +1,12 @@
 import { bigEndian, type Digest, hasCode, isDigest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
-import { BlobError, type BlobStore, type StateStore, StorageError } from "../ports/index.ts";
+import {
+  BlobError,
+  type BlobStore,
+  DiskFullError,
+  type StateStore,
+  StorageError,
+} from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { packedType, packName, packNumber } from "./blob-location.ts";
 import type { ImmutableFiles } from "./cold-files.ts";
@@ -18,6 +24,7 @@ export function packEndMark({ end }: FileRecordLog): [string, Uint8Array] {
 
 /** Small blobs that are stored with one sync. */
 const adoptedBatchSize = 256;
+const sealAttemptsMax = 16;
 
 type Store = BlobStore & { expandRecipe(digest: Digest): Promise<void> };
 
@@ -57,6 +64,19 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     if (large !== undefined) return yield* large;
     for await (const [digest, { kind }] of this.#index.entries("stored"))
       if (kind === "large") yield largeName(digest);
+  }
+
+  async seal(): Promise<void> {
+    await this.#packs.resume();
+    const { segment, offset } = this.#packs.end;
+    // A concurrent append puts the rotation off until the next sync, and a full disk until there is space.
+    for (let attempt = 0; offset > 0 && this.#packs.end.segment === segment; attempt++) {
+      if (attempt === sealAttemptsMax) throw new DiskFullError("no new pack can be created");
+      await this.#packs.seal();
+    }
+    const mark = packEndMark(this.#packs);
+    await this.#packs.sync();
+    this.#index.set([], mark);
   }
 
   async isIntactLocally(name: string, size: number): Promise<boolean> {

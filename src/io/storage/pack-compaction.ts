@@ -1,11 +1,9 @@
-import { isDeepStrictEqual } from "node:util";
 import { CodedError, type Digest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import { type BlobStore, type Position, type StateStore, StorageError } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { type BlobLocation, type PackedBlob, packedType, packName } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
-import { ColdIndex } from "./cold-index.ts";
 import type { DiskBudget } from "./disk-budget.ts";
 import { packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
@@ -158,14 +156,12 @@ export class PackCompaction {
   ): Promise<number> {
     const liveBytes = live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
     const damaged = new Set<Digest>();
-    const { end } = this.#packs;
     await this.#store.space.reserve({ bytes: liveBytes, hasPriority: true }, async () => {
       await this.#move(live);
       for (const state of ["suspect", "withheld"] as const)
         for (const blob of this.#index.packedIn(segment, state))
           if (!(await this.#moveUnstored(blob))) damaged.add(blob.digest);
     });
-    await this.#sealCopies(segment, end);
     await this.#state.flushed();
     const mark = this.#state.get(packedUntil);
     const isBeforeMark = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
@@ -177,14 +173,6 @@ export class PackCompaction {
     this.#store.cold?.scheduleDeletion(packName(segment));
     await this.#packs.empty(segment);
     return bytes - liveBytes;
-  }
-
-  /** What was in the bucket must return there, and only sealed packs are uploaded. The copies begin at `start`. */
-  async #sealCopies(segment: number, start: Position): Promise<void> {
-    const isInBucket = new ColdIndex(this.#state).sizeOf(packName(segment)) !== undefined;
-    if (!isInBucket || isDeepStrictEqual(start, this.#packs.end)) return;
-    await this.#packs.seal();
-    await this.#markEnd();
   }
 
   #segmentOf(digest: Digest): number | undefined {

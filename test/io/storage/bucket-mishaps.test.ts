@@ -128,6 +128,17 @@ describe("mishaps with a bucket lose nothing", () => {
     assert.deepEqual(copies, [2]);
   });
 
+  test("an unfinished migration does not continue on an empty mount point", async () => {
+    await moved();
+    await during(async ({ cold = assert.fail() }) => {
+      await cold.close();
+      cold.target = "disk";
+    });
+    await rm(join(work, "a/blobs"), { recursive: true });
+    await during(settled);
+    assert.equal(bucket.content.length, 3);
+  });
+
   test("a start with another prefix", async () => {
     const all = await moved();
     const other = { bucket: new LastingBucket() };

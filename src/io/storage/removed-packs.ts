@@ -1,0 +1,38 @@
+import type { ColdIndex } from "./cold-index.ts";
+import { isPackName } from "./pack-salvage.ts";
+
+/** The gate for deleting a pack from the bucket: its live blobs were copied to later packs, which must get there first. */
+export class RemovedPacks {
+  readonly #index: ColdIndex;
+  /** Removals of packs: all, and those before the last seal. A previous process may have left one. */
+  readonly #removals = { all: 1, sealed: 0 };
+
+  constructor(index: ColdIndex) {
+    this.#index = index;
+  }
+
+  /** Also for a pack that is not in the bucket: it may have had the copies from one that is. */
+  onRemoved(): void {
+    this.#removals.all++;
+  }
+
+  /** Uploads the copies. Returns which removed files may be deleted now. */
+  async release({
+    seal,
+    upload,
+  }: Readonly<Record<"seal" | "upload", () => Promise<void>>>): Promise<(name: string) => boolean> {
+    const { all } = this.#removals;
+    const due = new Set<string>();
+    for (const [name, size] of this.#index.entries("packs/")) if (size === undefined) due.add(name);
+    if (due.size > 0 && this.#index.target === "s3")
+      try {
+        if (this.#removals.sealed < all) await seal();
+        this.#removals.sealed = all;
+        await upload();
+      } catch {
+        // A bucket at its quota has room only after the deletions. The next upload reports the error.
+      }
+    if (this.#removals.all !== all) due.clear();
+    return (name) => !isPackName(name) || due.has(name);
+  }
+}
