@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { Omissions } from "../../app/client/changes/index.ts";
 import { fetchAndPublish } from "../../app/client/import-run/index.ts";
-import { excludedBy, forRsync } from "../../app/client/local/index.ts";
+import { defaultMaxDelete, excludedBy, forRsync } from "../../app/client/local/index.ts";
 import { mergeUpdate } from "../../app/client/update/index.ts";
 import { checkTree } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
@@ -16,6 +16,7 @@ import {
   type ImportProgress,
   openSource,
   parseSourceKind,
+  refuseOutage,
   type SourceOptions,
   type SourceSpec,
   savedLogin,
@@ -196,11 +197,14 @@ async function importOnce(
   let omissions = new Omissions(printStderr);
   const isAdding = flags.add === true;
   const packages = new Map<string, FetchedPackage>();
+  const outcomes = new Map<string, Pick<FetchedPackage, "files" | "absences">>();
   const onPackage = (fetched: FetchedPackage): void => {
+    outcomes.set(fetched.name, { files: fetched.files, absences: fetched.absences });
     if (isAdding) packages.set(fetched.name, fetched);
     else for (const one of fetched.absences) skipAbsent(one, flags);
   };
-  const send = (directory: string, all: PublishFlags): Promise<void> => {
+  const send = async (directory: string, all: PublishFlags): Promise<void> => {
+    refuseOutage([...outcomes.values()], flags.maxDelete ?? defaultMaxDelete);
     if (!isAdding) return publish(directory, tree, all);
     return runUpdate(
       mergeUpdate({ directory, packages: [...packages.values()], isKeeping }, tree, all),
@@ -243,11 +247,7 @@ async function importOnce(
   });
 }
 
-function skipAbsent(
-  { error, isFault }: FetchedPackage["absences"][number],
-  { strict }: ImportFlags,
-): void {
-  if (isFault === true) throw error;
+function skipAbsent({ error }: FetchedPackage["absences"][number], { strict }: ImportFlags): void {
   if (strict !== true) return printStderr(`warning: skipped: ${error.message}`);
   throw new CodedError("SOURCE", `${error.message}; to import the others, add --no-strict`);
 }

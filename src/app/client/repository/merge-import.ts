@@ -1,11 +1,10 @@
-import { CodedError, codeOf, messageOf } from "../../../core/base/index.ts";
+import { codeOf, messageOf } from "../../../core/base/index.ts";
 import type { FetchedPackage } from "../../shared/import/index.ts";
 import type { IndexEntry, UpstreamIndex } from "../../shared/packages/index.ts";
 import { describeUpstream, formatOfPath, withoutMetadata } from "../../shared/packages/index.ts";
 import { removedDirectory } from "../../shared/repository-layout/index.ts";
 import type { Compare, Warn } from "../changes/index.ts";
 import { compareDirectory } from "../changes/index.ts";
-import { defaultMaxDelete } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type PackageContent, RepositoryEdit } from "./repository-edit.ts";
@@ -28,10 +27,7 @@ interface Merge {
 }
 
 /** Adds the fetched versions to a repository, and follows the registry's withdrawals. It deletes no package. */
-export function compareImport(
-  { directory, packages, isKeeping }: FetchedPackages,
-  maxDelete: number = defaultMaxDelete,
-): Compare {
+export function compareImport({ directory, packages, isKeeping }: FetchedPackages): Compare {
   return ChangeSet.comparing(async (changes, remote, options) => {
     const differences: OrderedDifference[] = [];
     const { close, localFile, treeRoot } = await compareDirectory(
@@ -55,28 +51,19 @@ export function compareImport(
       remote.warn(`warning: skipped: ${messageOf(error)}`);
     };
     await edit.prepare(packages.flatMap(({ files }) => files));
-    let emptied = 0;
     for (const one of packages)
-      if (await mergePackage(one, { edit, isKeeping, warn: remote.warn, refuse, contentOf }))
-        emptied++;
-    if (emptied > Math.max(1, maxDelete * packages.length))
-      throw new CodedError(
-        "TOO_MANY_DELETIONS",
-        `the registry lacks ${emptied} of ${packages.length} packages, and may be failing; nothing was changed. If it has withdrawn them: --max-delete 100%`,
-      );
+      await mergePackage(one, { edit, isKeeping, warn: remote.warn, refuse, contentOf });
     await edit.finish();
     return { treeRoot, localFiles: packages.length };
   });
 }
 
-/** Returns whether the package has lost all its entries. */
-async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<boolean> {
+async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void> {
   const { edit, isKeeping, warn } = merge;
   const upstream = describeUpstream(fetched);
   const { index, format, offers } = upstream;
   const listed = new Map(await format.read(index, edit));
   await refuseUnknown(fetched, upstream, merge);
-  if (offers.size === 0 && fetched.absences.some(({ isFault }) => isFault)) return false;
   for (const [path, old] of listed) {
     const offer = offers.get(path);
     if (offer === undefined)
@@ -90,7 +77,6 @@ async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<bool
     });
   }
   await addOffers(upstream, { files: new Set(fetched.files), listed }, merge);
-  return !isKeeping && listed.size > 0 && offers.size === 0;
 }
 
 /** Adds the fetched files, and lists those again whose withdrawal has ended. */

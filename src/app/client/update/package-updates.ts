@@ -59,7 +59,7 @@ export function mergeUpdate(
   tree: string,
   options: UpdateOptions,
 ): TreeUpdate {
-  return packageUpdate(tree, compareImport(fetched, options.maxDelete), options);
+  return packageUpdate(tree, compareImport(fetched), options);
 }
 
 /** Who adds packages, and where. The options of `smalti add` keep their meaning. */

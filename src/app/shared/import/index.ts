@@ -8,6 +8,7 @@
  * them delete what they have published.
  */
 
+export { strongestHash } from "./download.ts";
 export { withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";
 export type { Packument } from "./npm/npm-packument.ts";
@@ -33,4 +34,5 @@ export type {
   Source,
   UpdateContent,
 } from "./source.ts";
+export { refuseOutage } from "./source.ts";
 export { SourceError } from "./source-error.ts";

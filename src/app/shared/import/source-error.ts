@@ -8,3 +8,6 @@ export class SourceError extends CodedError {
     super("SOURCE", message, options);
   }
 }
+
+/** A registry responds, but with other bytes than its index or a lock file names. */
+export class OtherBytesError extends SourceError {}

@@ -3,7 +3,7 @@ import type { Leaf } from "../../../core/mirror/index.ts";
 import type { Packument } from "./npm/npm-packument.ts";
 import type { PublishedFiles } from "./published-files.ts";
 import type { UpstreamPage } from "./pypi/pypi-witness.ts";
-import { SourceError } from "./source-error.ts";
+import { OtherBytesError, SourceError } from "./source-error.ts";
 
 /** Kinds of external archives that a tree can follow. */
 export const sourceKinds = ["dir", "rsync", "http", "apt", "npm", "pypi", "git"] as const;
@@ -50,7 +50,7 @@ export type RegistryPackage = { readonly name: string } & (
 /** A requested package or version that the registry lacks. */
 export interface Absence {
   readonly version?: string;
-  /** Whether the registry's response is unusable, which is no withdrawal. */
+  /** Whether the registry has other bytes, which is no withdrawal. */
   readonly isFault?: boolean;
   readonly error: SourceError;
 }
@@ -61,15 +61,29 @@ export type FetchedPackage = RegistryPackage & {
   readonly absences: readonly Absence[];
 };
 
-/** Returns a handler that confines an error to its package, if the result is merged into a repository. */
+/** Returns a handler that confines other bytes to their package, if the result is merged into a repository. */
 export function recordingFault(
   absences: Absence[],
   { isAdding }: ImportProgress,
 ): (error: unknown) => undefined {
   return (error) => {
-    if (isAdding !== true || !(error instanceof SourceError)) throw error;
+    if (isAdding !== true || !(error instanceof OtherBytesError)) throw error;
     absences.push({ error, isFault: true });
   };
+}
+
+/** Throws SOURCE if more than one package, and more than a share of all, gave nothing. That is rather an outage. */
+export function refuseOutage(
+  packages: readonly Pick<FetchedPackage, "files" | "absences">[],
+  share: number,
+): void {
+  const errors = packages.flatMap(({ files, absences }) =>
+    files.length > 0 ? [] : (absences.find(({ version }) => version === undefined)?.error ?? []),
+  );
+  if (errors.length > Math.max(1, share * packages.length))
+    throw new SourceError(
+      `the registry lacks ${errors.length} of ${packages.length} packages, and may be failing: ${errors[0]?.message}; if it has withdrawn them, add --max-delete 100%`,
+    );
 }
 
 /** Passes a package to `onPackage`. Without that listener, it throws the first absence. */

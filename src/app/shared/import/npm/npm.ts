@@ -18,7 +18,7 @@ import {
   type UpdateContent,
   unexpectedPath,
 } from "../source.ts";
-import { SourceError } from "../source-error.ts";
+import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import type { PackageRequest, Selection } from "./npm-lock.ts";
@@ -321,7 +321,7 @@ async function fetchTarball(
     return true;
   }
   await staging.remove(path);
-  throw new SourceError(
+  throw new OtherBytesError(
     `${url} does not have the integrity ${mismatch}, which its packument or the lock file gives`,
   );
 }

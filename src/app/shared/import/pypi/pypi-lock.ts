@@ -5,7 +5,7 @@ import { parse } from "smol-toml";
 import * as v from "valibot";
 import { messageOf } from "../../../../core/base/index.ts";
 import { readUserText } from "../../../../io/files/index.ts";
-import { SourceError } from "../source-error.ts";
+import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { Project, ProjectFile } from "./pypi-page.ts";
 import { matches, normaliseName, versionOf } from "./pypi-version.ts";
 
@@ -115,7 +115,7 @@ export function withLockedFiles(
       project.files.some((file) => isOf(file, one)) && !files.some((file) => isOf(file, one)),
   );
   if (emptied === undefined) return { ...project, files };
-  throw new SourceError(
+  throw new OtherBytesError(
     `the index lists no file of ${name}==${emptied.version} with a hash from the lock file`,
   );
 }

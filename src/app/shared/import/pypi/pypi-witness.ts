@@ -4,6 +4,8 @@ import { type PageKind, type Project, type ProjectFile, readPage, writePage } fr
 /** A page as the upstream index serves it. */
 export interface UpstreamPage extends Project {
   readonly kind: PageKind;
+  /** Whether it says what it is. Another page without files may be a notice of maintenance. */
+  readonly isIndexPage?: boolean;
 }
 
 /**

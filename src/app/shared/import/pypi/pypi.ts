@@ -66,6 +66,8 @@ interface ImportContext {
   readonly web: ArchiveClient;
   readonly staging: Staging;
   readonly progress: ImportProgress;
+  /** Whether a lock file or a repository relies on SHA-256, which a stronger hash in the index must not replace. */
+  readonly needsSha256: boolean;
 }
 
 /** Some projects of a Python package index: pages below `simple/`, files below `files/`. */
@@ -92,6 +94,7 @@ export class PypiSource implements Source {
     const web = new ArchiveClient(this.#guard, progress);
     try {
       const staging = await Staging.open(work, published);
+      const needsSha256 = progress.isAdding === true || this.#locked.length > 0;
       await forEachFailFast(this.#projects, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchProjectPage(web, name);
         const absences: Absence[] = upstream
@@ -103,7 +106,7 @@ export class PypiSource implements Source {
           selected === undefined || (absences.length > 0 && selected.files.length === 0);
         const fetchLocked = async (project: Project): Promise<readonly string[]> =>
           fetchProject(
-            { web, staging, progress },
+            { web, staging, progress, needsSha256 },
             name,
             withLockedFiles(name, project, this.#locked),
           );
@@ -126,7 +129,8 @@ export class PypiSource implements Source {
     });
     if (document === undefined) return undefined;
     const kind = document.type.endsWith("json") ? "json" : "html";
-    const project = readPage(kind, new TextDecoder().decode(document.bytes), document.url);
+    const text = new TextDecoder().decode(document.bytes);
+    const project = readPage(kind, text, document.url);
     // Beside files, an HTML page may link to anything.
     const isListed = ({ filename }: { readonly filename: string }): boolean =>
       kind === "json" || isRelease(filename);
@@ -134,6 +138,7 @@ export class PypiSource implements Source {
     return {
       ...project,
       kind,
+      isIndexPage: kind === "json" || /pypi:repository-version|>\s*links for /i.test(text),
       files: [...files.values()],
       invalid: project.invalid.filter(isListed),
     };
@@ -196,14 +201,13 @@ function selectVersions(
 ): Project {
   // Indices withhold the files of a quarantined project, and so must we.
   if (upstream.status?.status === "quarantined") return upstream;
-  if (upstream.files.length + upstream.invalid.length === 0)
-    absences.push({
-      // It may be any page, such as a notice of maintenance.
-      isFault: upstream.kind === "html",
-      error: new SourceError(
-        `${index}/${name}/ lists no files; the address must be the one for pip's --index-url, such as https://pypi.org/simple`,
-      ),
-    });
+  if (upstream.files.length + upstream.invalid.length === 0) {
+    const error = new SourceError(
+      `${index}/${name}/ lists no files; the address must be the one for pip's --index-url, such as https://pypi.org/simple`,
+    );
+    if (upstream.isIndexPage !== true) throw error;
+    absences.push({ error });
+  }
   if (versions.size === 0) return upstream;
   const requested = [...versions];
   const isRequested = ({ filename }: { readonly filename: string }): boolean =>
@@ -260,12 +264,14 @@ async function fetchProject(
 
 /** Fetches a file and its metadata. Returns its entry for our page, `undefined` if it does not exist. */
 async function fetchFile(
-  { web, staging, progress }: ImportContext,
+  { web, staging, progress, needsSha256 }: ImportContext,
   name: string,
   file: ProjectFile,
 ): Promise<ProjectFile | undefined> {
   const path = `files/${name}/${file.filename}`;
-  if (!(await web.download(file.url, { staging, path }, expectedContent(file.hashes, file.size)))) {
+  const { sha256 } = file.hashes;
+  const hashes = needsSha256 && sha256 !== undefined ? { sha256 } : file.hashes;
+  if (!(await web.download(file.url, { staging, path }, expectedContent(hashes, file.size)))) {
     progress.onOmitted?.(path, "the index lists it, but it does not exist");
     return undefined;
   }
