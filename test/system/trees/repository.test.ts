@@ -138,7 +138,12 @@ describe("package repositories", () => {
     await edit("add", "folder", await deb("job"));
     await file("f/cut.deb", Buffer.from("!<arch>"));
     rmSync(at("in/f/gone.deb"));
+    await edit("add", "folder/sub", await deb("job"));
+    rmSync(at("in/f/files"), { recursive: true });
     await follow("excluded.deb");
+    assert.equal((await get("folder/files/docs/manual-1.zip")).status, 404);
+    assert.deepEqual(await listed("folder", "sub"), ["job_1_all.deb"]);
+    await edit("rm", "folder/sub");
     assert.deepEqual(await listed("folder"), [
       first[2],
       "cut_1_all.deb",

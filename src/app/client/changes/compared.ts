@@ -96,6 +96,8 @@ export interface Compared {
   readonly localFiles?: number;
   /** Whether those are all files of the directory. */
   readonly isWalk?: boolean;
+  /** Default: whether a walk has found no file. */
+  readonly isDirectoryEmpty?: boolean;
   /** Returns the local file for a path of the tree. Absent if the network has the content. */
   readonly localFile?: (path: string) => string | undefined;
   /** The directory of the tree to which `--max-delete` applies. */

@@ -94,7 +94,7 @@ export async function collectChanges(
       path,
       signatures: all.length - unsigned.length,
       counts,
-      isDirectoryEmpty: isWalk === true && localFiles === 0,
+      isDirectoryEmpty: compared.isDirectoryEmpty ?? (isWalk === true && localFiles === 0),
       omissions,
       repository: compared.repository,
       differences: () => withLocalFiles(spool, localFile, bases),

@@ -7,25 +7,40 @@ import type { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf, RepositoryFiles } from "./repository-files.ts";
 
 const sourcesPath = `${markerDirectory}/sources.json`;
-const sourcesSchema = v.pipe(v.string(), v.parseJson(), v.array(v.tuple([v.string(), v.string()])));
+const noSources = '{"packages":[],"files":[]}';
+const sourcesSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({ packages: v.array(v.tuple([v.string(), v.string()])), files: v.array(v.string()) }),
+);
 
-/** Returns, for each package that came from a folder, its path there. */
-export async function readSources(edit: RepositoryEdit): Promise<Map<string, string>> {
-  const parsed = v.safeParse(sourcesSchema, (await edit.read(sourcesPath))?.toString() ?? "[]");
+/** What a folder has supplied. Only that is deleted when the folder lacks it. */
+export interface FolderSources {
+  /** The path of a package → that of its file in the folder. */
+  readonly packages: ReadonlyMap<string, string>;
+  readonly files: ReadonlySet<string>;
+}
+
+/** Throws FOREIGN_INDEX. */
+export async function readSources(edit: RepositoryEdit): Promise<FolderSources> {
+  const parsed = v.safeParse(
+    sourcesSchema,
+    (await edit.read(sourcesPath))?.toString() ?? noSources,
+  );
   if (!parsed.success) throw foreignIndexError(sourcesPath);
-  return new Map(parsed.output);
+  return { packages: new Map(parsed.output.packages), files: new Set(parsed.output.files) };
 }
 
 /** The reverse of {@link readSources}. */
 export function writeSources(
   edit: RepositoryEdit,
-  sources: ReadonlyMap<string, string>,
+  { packages, files }: FolderSources,
 ): Promise<void> {
-  const sorted = [...sources].sort(([a], [b]) => compareText(a, b));
-  return edit.write(
-    sourcesPath,
-    sources.size === 0 ? undefined : Buffer.from(JSON.stringify(sorted)),
-  );
+  const text = JSON.stringify({
+    packages: [...packages].sort(([a], [b]) => compareText(a, b)),
+    files: [...files].sort(),
+  });
+  return edit.write(sourcesPath, text === noSources ? undefined : Buffer.from(text));
 }
 
 /** Finds all packages of a repository. It reads only the indices that have changed since the last time. */

@@ -11,7 +11,11 @@ import {
 import { sha256Text } from "../../../core/crypto/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import { foreignIndexError, formatOfName } from "../../shared/packages/index.ts";
-import { isBookkeeping, keyFileName } from "../../shared/repository-layout/index.ts";
+import {
+  isBookkeeping,
+  keyFileName,
+  markerDirectory,
+} from "../../shared/repository-layout/index.ts";
 import type {
   Compare,
   Compared,
@@ -43,6 +47,8 @@ interface Pass {
   readonly inputs: OrderedDifference[];
 }
 
+const pythonMarker = `${markerDirectory}/python`;
+
 const difference = (
   path: string,
   before: Leaf | undefined,
@@ -70,14 +76,20 @@ export class PackageFolder {
   /** `hooks` learn of the packages and the other files, but not of the indices. */
   compare(hooks: ImportHooks | undefined): Compare {
     return ChangeSet.comparing(async (changes, remote, options) => {
-      const { compared, differences, candidates } = await this.#scan(remote, options, hooks);
+      const { compared, differences, candidates, scanned } = await this.#scan(
+        remote,
+        options,
+        hooks,
+      );
       const edit = await RepositoryEdit.open(remote, "", changes);
       const paths = new ManagedPaths(edit.files);
       const listed = await this.#listed.read(edit.files);
       const pass: Pass = { edit, listed, sources: new Map(), skipped: new Set(), inputs: [] };
       const packages = await this.#addNew(pass, candidates);
-      const hadSources = await removeGone(
+      const earlier = await readSources(edit);
+      await removeGone(
         pass,
+        earlier.packages,
         async (source) =>
           options.delete === true &&
           (candidates.has(source)
@@ -93,15 +105,23 @@ export class PackageFolder {
             after ??
             (before &&
               options.delete &&
+              (earlier.files.has(path) || packages.has(path)) &&
               !pass.sources.has(path) &&
               !changes.has(path) &&
               path !== keyFileName),
         );
+      const files = scanned.filter((path) => !packages.has(path));
+      await writeSources(edit, {
+        packages: pass.sources,
+        files: new Set([...files, ...(await remaining(earlier.files, plain, edit))]),
+      });
+      const hasPython = changes.has(pythonMarker) || (await edit.entry(pythonMarker)) !== undefined;
       let isEffective = changes.isEffective;
       for await (const one of unmanaged(
         plain,
         paths,
-        (path) => changes.has(path) || listed.has(path),
+        (path) =>
+          changes.has(path) || listed.has(path) || (hasPython && path === "simple/index.html"),
       )) {
         pass.inputs.push(one);
         options.into.push(one);
@@ -114,7 +134,9 @@ export class PackageFolder {
       });
       return {
         ...compared,
-        isWalk: compared.localFiles === 0 && hadSources,
+        isWalk: false,
+        isDirectoryEmpty:
+          compared.localFiles === 0 && earlier.packages.size + earlier.files.size > 0,
         queries: undefined,
       };
     });
@@ -144,10 +166,13 @@ export class PackageFolder {
     readonly compared: Compared;
     readonly differences: readonly OrderedDifference[];
     readonly candidates: ReadonlyMap<string, FileLeaf>;
+    readonly scanned: readonly string[];
   }> {
     const differences: OrderedDifference[] = [];
     const candidates = new Map<string, FileLeaf>();
+    const scanned: string[] = [];
     const onLeaf = (path: string, leaf: Leaf): void => {
+      scanned.push(path);
       if (leaf.kind === "file" && (formatOfName(path) || path === keyFileName))
         candidates.set(path, leaf);
     };
@@ -162,7 +187,7 @@ export class PackageFolder {
       into: differences,
     });
     close?.();
-    return { compared, differences, candidates };
+    return { compared, differences, candidates, scanned };
   }
 
   /** Returns the files of the folder that are packages, valid or not. */
@@ -196,6 +221,9 @@ export class PackageFolder {
       await edit.add(found);
       edit.enter(found);
       sources.set(found.path, path);
+      // Another command has taken it out of the index, and a watcher must not undo that.
+      if (await edit.files.file(found.path))
+        inputs.push(difference(found.index, await edit.files.file(found.index), found.leaf));
       inputs.push(difference(found.path, await edit.files.file(found.path), found.leaf));
     } catch (error) {
       if (!/^(BAD_PACKAGE|VERSION_EXISTS|TAKEN_DOWN|KIND_CHANGED)$/.test(codeOf(error)))
@@ -228,12 +256,12 @@ export class PackageFolder {
   }
 }
 
-/** Removes the packages whose files have left the folder, and no others. Returns whether the folder had any. */
+/** Removes the packages whose files have left the folder, and no others. */
 async function removeGone(
   { edit, sources, inputs }: Pass,
+  earlier: ReadonlyMap<string, string>,
   isGone: (source: string) => Promise<boolean>,
-): Promise<boolean> {
-  const earlier = await readSources(edit);
+): Promise<void> {
   for (const [path, source] of earlier) {
     const leaf = sources.has(path) ? undefined : await edit.files.file(path);
     if (leaf === undefined) continue;
@@ -242,8 +270,19 @@ async function removeGone(
       inputs.push(difference(path, leaf, undefined));
     } else sources.set(path, source);
   }
-  await writeSources(edit, sources);
-  return earlier.size > 0;
+}
+
+/** Returns those of some paths that the tree has, and that these differences leave alone. */
+async function remaining(
+  paths: Iterable<string>,
+  differences: readonly OrderedDifference[],
+  edit: RepositoryEdit,
+): Promise<readonly string[]> {
+  const kept = new Set(paths);
+  for (const { path } of differences) kept.delete(path);
+  for (const path of kept)
+    if (((await edit.entry(path))?.kind ?? "directory") === "directory") kept.delete(path);
+  return [...kept];
 }
 
 /** Leaves out the deletions of generated files. Throws FOREIGN_INDEX if the folder has one itself. */

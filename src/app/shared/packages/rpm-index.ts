@@ -72,6 +72,7 @@ export const rpmFormat: PackageFormat = {
   extension: /\.rpm$/,
   packagePath: /^packages\/([^/]+)\/\1-[^/]+\.rpm$/,
   inspect: inspectRpm,
+  identityOf: (path) => path.replace(/(?<!\d)0+(?=\d)/g, "").replace(/[_+.]+/g, "."),
   entryPointOf: async (path) =>
     /^repodata\/(repomd\.xml(\.asc)?|superseded|\w{64}-.*)$/.test(path) ? entryPoint : undefined,
   indicesOf: async (_, view) => ((await view.entry(entryPoint)) ? [entryPoint] : []),
