@@ -140,7 +140,10 @@ describe("package repositories", () => {
     rmSync(at("in/f/gone.deb"));
     await edit("add", "folder/sub", await deb("job"));
     rmSync(at("in/f/files"), { recursive: true });
-    await follow("excluded.deb");
+    await edit("add", "folder", await deb("old"), "--suite", "old");
+    await edit("rm", "folder/dists/old");
+    await file("f/pool/old/old_1_all.deb", debOf("old", "1", { marker: "rebuilt" }));
+    for (let i = 0; i < 2; i++) await follow("excluded.deb");
     assert.equal((await get("folder/files/docs/manual-1.zip")).status, 404);
     assert.deepEqual(await listed("folder", "sub"), ["job_1_all.deb"]);
     await edit("rm", "folder/sub");

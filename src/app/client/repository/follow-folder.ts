@@ -10,7 +10,7 @@ import {
 } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { foreignIndexError, formatOfName } from "../../shared/packages/index.ts";
+import { foreignIndexError, formatOfName, formatOfPath } from "../../shared/packages/index.ts";
 import {
   isBookkeeping,
   keyFileName,
@@ -33,6 +33,7 @@ import { ListedPackages, readSources, writeSources } from "./folder-records.ts";
 import { ManagedPaths } from "./managed-paths.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf } from "./repository-files.ts";
+import { findRepository, type RepositoryFiles } from "./repository-files.ts";
 
 /** One comparison of the folder with the tree. */
 interface Pass {
@@ -82,7 +83,6 @@ export class PackageFolder {
         hooks,
       );
       const edit = await RepositoryEdit.open(remote, "", changes);
-      const paths = new ManagedPaths(edit.files);
       const listed = await this.#listed.read(edit.files);
       const pass: Pass = { edit, listed, sources: new Map(), skipped: new Set(), inputs: [] };
       const packages = await this.#addNew(pass, candidates);
@@ -105,7 +105,7 @@ export class PackageFolder {
             after ??
             (before &&
               options.delete &&
-              (earlier.files.has(path) || packages.has(path)) &&
+              earlier.files.has(path) &&
               !pass.sources.has(path) &&
               !changes.has(path) &&
               path !== keyFileName),
@@ -113,13 +113,17 @@ export class PackageFolder {
       const files = scanned.filter((path) => !packages.has(path));
       await writeSources(edit, {
         packages: pass.sources,
-        files: new Set([...files, ...(await remaining(earlier.files, plain, edit))]),
+        files: new Set([
+          ...files,
+          ...(await plainCopies(candidates, edit)),
+          ...(await remaining(earlier.files, plain, edit)),
+        ]),
       });
       const hasPython = changes.has(pythonMarker) || (await edit.entry(pythonMarker)) !== undefined;
       let isEffective = changes.isEffective;
       for await (const one of unmanaged(
         plain,
-        paths,
+        { files: edit.files, supplied: earlier.files },
         (path) =>
           changes.has(path) || listed.has(path) || (hasPython && path === "simple/index.html"),
       )) {
@@ -285,19 +289,42 @@ async function remaining(
   return [...kept];
 }
 
-/** Leaves out the deletions of generated files. Throws FOREIGN_INDEX if the folder has one itself. */
+/** Returns the files of the folder that the tree has at the same path, as after a run that did not look for packages. */
+async function plainCopies(
+  candidates: ReadonlyMap<string, FileLeaf>,
+  { files }: RepositoryEdit,
+): Promise<readonly string[]> {
+  if (await files.entry(markerDirectory)) return [];
+  const copies: string[] = [];
+  for (const [path, leaf] of await files.leaves(""))
+    if (
+      leaf.kind === "file" &&
+      leaf.digest === candidates.get(path)?.digest &&
+      !formatOfPath(path) &&
+      !(await findRepository(files, path))
+    )
+      copies.push(path);
+  return copies;
+}
+
+/** The gate for plain files. It leaves out a deletion of what any repository manages, and throws FOREIGN_INDEX for a write. */
 async function* unmanaged(
   differences: readonly OrderedDifference[],
-  paths: ManagedPaths,
+  { files, supplied }: { readonly files: RepositoryFiles; readonly supplied: ReadonlySet<string> },
   isTaken: (path: string) => boolean,
 ): AsyncGenerator<OrderedDifference> {
+  const paths = new ManagedPaths(files);
+  const isManaged = async ({ path, before }: OrderedDifference): Promise<boolean> => {
+    if (isBookkeeping(path) || isTaken(path) || path.includes(`/${markerDirectory}/`)) return true;
+    const found = await findRepository(files, path);
+    if (found === undefined) return false;
+    const isPackage =
+      before !== undefined && formatOfPath(path) !== undefined && !supplied.has(path);
+    return found.directory !== "" || isPackage || (await paths.generatorOf(path)) !== undefined;
+  };
   for (const one of differences) {
-    const isManaged =
-      isBookkeeping(one.path) ||
-      isTaken(one.path) ||
-      (await paths.generatorOf(one.path)) !== undefined;
     const isIndex = /^(dists\/[^/]+\/(In)?Release|repodata\/repomd\.xml)$/.test(one.path);
-    if (one.after !== undefined && (isManaged || isIndex)) throw foreignIndexError(one.path);
-    if (!isManaged) yield one;
+    if (!isIndex && !(await isManaged(one))) yield one;
+    else if (one.after !== undefined) throw foreignIndexError(one.path);
   }
 }

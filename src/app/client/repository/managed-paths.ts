@@ -43,7 +43,9 @@ export class ManagedPaths {
   }
 
   async #isInUse({ name }: PackageFormat): Promise<boolean> {
-    return (await this.#states[0]?.entry(`${markerDirectory}/${name}`)) !== undefined;
+    for (const state of this.#states)
+      if (await state.entry(`${markerDirectory}/${name}`)) return true;
+    return false;
   }
 
   async #classify(path: string): Promise<Omit<ManagedPath, "indices"> | undefined> {

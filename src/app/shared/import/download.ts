@@ -10,7 +10,7 @@ import {
   TransientError,
 } from "./archive-transport.ts";
 import type { PublishedFile } from "./published-files.ts";
-import { SourceError } from "./source-error.ts";
+import { OtherBytesError, SourceError } from "./source-error.ts";
 
 /** Expected properties of a download. */
 export interface ExpectedContent {
@@ -156,7 +156,7 @@ export class Download {
   async #append(piece: Buffer): Promise<void> {
     const max = this.#options.expected.size ?? this.#options.expected.max ?? limits.blobBytesMax;
     if (this.#length + piece.length > max)
-      throw new SourceError(`${this.#options.url} is longer than ${max} bytes`);
+      throw new OtherBytesError(`${this.#options.url} is longer than ${max} bytes`);
     await this.#handle.write(piece, 0, piece.length, this.#length);
     this.#hash.update(piece);
     this.#length += piece.length;
@@ -167,10 +167,10 @@ export class Download {
   check(): void {
     const { size } = this.#options.expected;
     if (size !== undefined && this.#length !== size)
-      throw new SourceError(`${this.#options.url} has ${this.#length} bytes, not ${size}`);
+      throw new OtherBytesError(`${this.#options.url} has ${this.#length} bytes, not ${size}`);
     const expectedHash = strongestHash(this.#options.expected);
     if (expectedHash !== undefined && this.#hash.digest("hex") !== expectedHash.hex)
-      throw new SourceError(
+      throw new OtherBytesError(
         `${this.#options.url} does not match the hash in its index; the archive may be updating`,
       );
   }

@@ -82,7 +82,7 @@ export function refuseOutage(
   );
   if (errors.length > Math.max(1, share * packages.length))
     throw new SourceError(
-      `the registry lacks ${errors.length} of ${packages.length} packages, and may be failing: ${errors[0]?.message}; if it has withdrawn them, add --max-delete 100%`,
+      `the registry lacks or has changed ${errors.length} of ${packages.length} packages, and may be failing: ${errors[0]?.message}; if that is no outage, add --max-delete 100%`,
     );
 }
 
