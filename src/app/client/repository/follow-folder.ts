@@ -10,12 +10,8 @@ import {
 } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { foreignIndexError, formatOfName, formatOfPath } from "../../shared/packages/index.ts";
-import {
-  isBookkeeping,
-  keyFileName,
-  markerDirectory,
-} from "../../shared/repository-layout/index.ts";
+import { formatOfName } from "../../shared/packages/index.ts";
+import { keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
 import type {
   Compare,
   Compared,
@@ -30,10 +26,9 @@ import type { OrderedDifference } from "../publish/index.ts";
 import { type LocalPackage, readPackage } from "./add-packages.ts";
 import { ChangeSet } from "./change-set.ts";
 import { ListedPackages, readSources, writeSources } from "./folder-records.ts";
-import { ManagedPaths } from "./managed-paths.ts";
+import { plainCopies, remaining, unmanaged } from "./plain-files.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf } from "./repository-files.ts";
-import { findRepository, type RepositoryFiles } from "./repository-files.ts";
 
 /** One comparison of the folder with the tree. */
 interface Pass {
@@ -273,58 +268,5 @@ async function removeGone(
       await edit.remove(path);
       inputs.push(difference(path, leaf, undefined));
     } else sources.set(path, source);
-  }
-}
-
-/** Returns those of some paths that the tree has, and that these differences leave alone. */
-async function remaining(
-  paths: Iterable<string>,
-  differences: readonly OrderedDifference[],
-  edit: RepositoryEdit,
-): Promise<readonly string[]> {
-  const kept = new Set(paths);
-  for (const { path } of differences) kept.delete(path);
-  for (const path of kept)
-    if (((await edit.entry(path))?.kind ?? "directory") === "directory") kept.delete(path);
-  return [...kept];
-}
-
-/** Returns the files of the folder that the tree has at the same path, as after a run that did not look for packages. */
-async function plainCopies(
-  candidates: ReadonlyMap<string, FileLeaf>,
-  { files }: RepositoryEdit,
-): Promise<readonly string[]> {
-  if (await files.entry(markerDirectory)) return [];
-  const copies: string[] = [];
-  for (const [path, leaf] of await files.leaves(""))
-    if (
-      leaf.kind === "file" &&
-      leaf.digest === candidates.get(path)?.digest &&
-      !formatOfPath(path) &&
-      !(await findRepository(files, path))
-    )
-      copies.push(path);
-  return copies;
-}
-
-/** The gate for plain files. It leaves out a deletion of what any repository manages, and throws FOREIGN_INDEX for a write. */
-async function* unmanaged(
-  differences: readonly OrderedDifference[],
-  { files, supplied }: { readonly files: RepositoryFiles; readonly supplied: ReadonlySet<string> },
-  isTaken: (path: string) => boolean,
-): AsyncGenerator<OrderedDifference> {
-  const paths = new ManagedPaths(files);
-  const isManaged = async ({ path, before }: OrderedDifference): Promise<boolean> => {
-    if (isBookkeeping(path) || isTaken(path) || path.includes(`/${markerDirectory}/`)) return true;
-    const found = await findRepository(files, path);
-    if (found === undefined) return false;
-    const isPackage =
-      before !== undefined && formatOfPath(path) !== undefined && !supplied.has(path);
-    return found.directory !== "" || isPackage || (await paths.generatorOf(path)) !== undefined;
-  };
-  for (const one of differences) {
-    const isIndex = /^(dists\/[^/]+\/(In)?Release|repodata\/repomd\.xml)$/.test(one.path);
-    if (!isIndex && !(await isManaged(one))) yield one;
-    else if (one.after !== undefined) throw foreignIndexError(one.path);
   }
 }
