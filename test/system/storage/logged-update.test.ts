@@ -27,6 +27,9 @@ test("a collection keeps an update that was logged before a crash, and is not or
   renameSync(at("guard"), at("w0/data/guard"));
   await host.start();
   // Without the change list, execution would wait at that update forever.
-  const next = await smalti(["publish", at("file"), "u"], { home: net.directory, killAfterMs: 60_000 });
+  const next = await smalti(["publish", at("file"), "u"], {
+    home: net.directory,
+    killAfterMs: 60_000,
+  });
   assert.equal(next.code, 0, next.stderr);
 });

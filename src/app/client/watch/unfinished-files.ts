@@ -3,8 +3,8 @@ import { basename, join, relative } from "node:path";
 import type { Warn } from "../changes/index.ts";
 import type { FilterRule } from "../local/index.ts";
 import {
-  directoriesAbove,
   compileRsyncPattern,
+  directoriesAbove,
   ignoreFileName,
   isWithin,
   realPath,
