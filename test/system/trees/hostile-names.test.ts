@@ -136,6 +136,7 @@ describe("hostile names on terminals and pages", () => {
       ["show-node-id", ...home],
       ["publish", source, "names", "--dry-run", "--delete"],
       ["publish", source, wild],
+      ["add", "repo", join(source, names[0] ?? "")],
       ["publisher", "ls"],
       ["embargo", "ls"],
       ["embargo", "lift", wild],
