@@ -8,6 +8,7 @@ import { gateMutants } from "./gate-mutants.mjs";
 import { jointKeyMutants } from "./joint-key-mutants.mjs";
 import { protocolMutants } from "./protocol-mutants.mjs";
 import { registerMutants } from "./register-mutants.mjs";
+import { repositoryMutants } from "./repository-mutants.mjs";
 import { serviceMutants } from "./service-mutants.mjs";
 import { shareMutants } from "./share-mutants.mjs";
 import { stagingMutants } from "./staging-mutants.mjs";
@@ -19,6 +20,7 @@ export const mutants = [
   ...walkMutants,
   ...gateMutants,
   ...clientMutants,
+  ...repositoryMutants,
   ...registerMutants,
   ...broadcastMutants,
   ...durabilityMutants,

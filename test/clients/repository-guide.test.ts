@@ -109,4 +109,9 @@ describe(`the commands of ${page.path} work as they are written`, () => {
       404;
     await until(isGone, 60_000, "the package is removed");
   });
+
+  test("without --packages, serve does not delete the repository", async () => {
+    await serving.stop();
+    await failureOf(run(work, ["smalti serve ./packages"]), 2, /add --packages/);
+  });
 });

@@ -253,7 +253,7 @@ export async function loadAdministratorKeys(options: SignerOptions): Promise<rea
 
 interface Submission {
   readonly trust: EpochTrust;
-  readonly options: CommonOptions;
+  readonly options: CommonOptions & { readonly isQuiet?: boolean };
 }
 
 /** Delay before a command prints what it is waiting for, milliseconds. */
@@ -296,7 +296,8 @@ async function submitAndAwait(
       await submitAgain();
       continue;
     }
-    if (options.output !== "json") printLine(`${id.slice(0, 16)}  ${outcome.text}`);
+    if (options.output !== "json" && !(options.isQuiet === true && outcome.state === "decided"))
+      printLine(`${id.slice(0, 16)}  ${outcome.text}`);
     if (outcome.state === "decided")
       await followUp(signed.record.change, { trust, options }, epoch);
     if (options.output === "json") printJson({ id, ...outcome });

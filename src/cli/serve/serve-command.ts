@@ -138,7 +138,7 @@ async function publishThrough(
       from: writers.map((writer) => (writer.nodeKey === nodeKey ? url : writer.http)),
     };
   };
-  const repository = flags.packages && new ServedRepository(directory, tree, current);
+  const repository = new ServedRepository(directory, tree, current);
   const publishWith = async (more: Partial<PublishFlags> = {}): Promise<void> => {
     const all = {
       ...flags,
@@ -147,7 +147,9 @@ async function publishThrough(
       refusesEmptyDirectory: true,
       ...more,
     };
-    await (repository ? repository.publish(all) : publish(directory, tree, all));
+    if (flags.packages) return repository.publish(all);
+    if (flags.delete) await repository.refusePlainCopy();
+    await publish(directory, tree, all);
   };
   const guard = new TreeGuard({
     tree,
@@ -170,7 +172,7 @@ async function publishThrough(
       watching?.publishAll ?? publishOnce,
       flags.watch === true && height > 0,
     );
-    await repository?.printUsage(publicUrl(addresses));
+    if (flags.packages) await repository.printUsage(publicUrl(addresses));
     printServing(tree, (await loadNewestTrust(local)).network, addresses);
     await watching?.follow(isPublished);
   } finally {

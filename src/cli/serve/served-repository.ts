@@ -1,11 +1,16 @@
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { certifiedPolicy } from "../../app/client/publish/index.ts";
 import { PackageFolder, RepositoryFiles } from "../../app/client/repository/index.ts";
 import { folderUpdate } from "../../app/client/update/index.ts";
 import { type EpochTrust, isNewNetwork } from "../../app/client/verify/index.ts";
-import { describeUsage, signedPatterns } from "../../app/shared/repository-layout/index.ts";
-import { fromHex, shellQuote } from "../../core/base/index.ts";
+import {
+  describeUsage,
+  markerDirectory,
+  signedPatterns,
+} from "../../app/shared/repository-layout/index.ts";
+import { CodedError, fromHex, shellQuote } from "../../core/base/index.ts";
 import type { KeyRule } from "../../core/mirror/index.ts";
 import { isCovered, signingRules } from "../../core/mirror/index.ts";
 import type { CommonOptions } from "../lib/context.ts";
@@ -26,10 +31,13 @@ export class ServedRepository {
   readonly #folder: PackageFolder;
   readonly #tree: string;
   readonly #connect: () => Promise<CommonOptions>;
+  readonly #directory: string;
   #isKeyChecked = false;
+  #isPlain = false;
 
   constructor(directory: string, tree: string, connect: () => Promise<CommonOptions>) {
     this.#folder = new PackageFolder(directory, printStderr);
+    this.#directory = directory;
     this.#tree = tree;
     this.#connect = connect;
   }
@@ -67,6 +75,18 @@ export class ServedRepository {
     if (!policy.publishers.some((one) => one.name === name)) await create(name, quiet);
     await sign(name, patterns, quiet);
     return fetchPublicKey(name, options, trust);
+  }
+
+  /** Throws USAGE if a plain copy of the folder would delete a repository. */
+  async refusePlainCopy(): Promise<void> {
+    this.#isPlain ||=
+      existsSync(join(this.#directory, markerDirectory)) ||
+      !(await (await this.#files()).entry(markerDirectory));
+    if (!this.#isPlain)
+      throw new CodedError(
+        "USAGE",
+        `the tree ${this.#tree} is a package repository, which a plain copy of the folder would delete; add --packages, or name another tree`,
+      );
   }
 
   async #files(): Promise<RepositoryFiles> {

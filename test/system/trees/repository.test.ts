@@ -90,6 +90,18 @@ describe("package repositories", () => {
       await deb("bad", "2"),
       await deb("ok"),
     );
+    await failureOf(
+      net().run("takedown", "down/dists/stable/Release", "--reason", "x"),
+      2,
+      /part of an index/,
+    );
+    await edit("add", "down/sub", await file("1.tgz", npmOf("b", "1.0.0")));
+    await failureOf(
+      net().run("takedown", "down/sub/b/index.json", "--reason", "x"),
+      2,
+      /part of an index/,
+    );
+    await edit("rm", "down/sub");
     await net().must("takedown", "down/pool/bad", "--reason", "malware");
     assert.deepEqual(await listed("down"), ["ok_1_all.deb"]);
     await edit("rollback", "down", `${height}`);
@@ -153,6 +165,8 @@ describe("package repositories", () => {
       "excluded_1_all.deb",
       "job_1_all.deb",
     ]);
+    await file("f/dists", Buffer.from("no directory"));
+    await assert.rejects(follow(), { code: "KIND_CHANGED" });
   });
 
   test("an export gives npm the address of the web root", async () => {

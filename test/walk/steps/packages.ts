@@ -5,7 +5,7 @@ import { fetchHeadAt } from "../../../src/app/client/changes/index.ts";
 import { RepositoryFiles } from "../../../src/app/client/repository/index.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { listedPackages } from "../../support/clients/listed-packages.ts";
-import { debOf } from "../../support/clients/package-files.ts";
+import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
 import type { Operation } from "../operation.ts";
 import { reachesAllHosts, recordFiles } from "../publishing.ts";
 import type { World } from "../world.ts";
@@ -39,7 +39,10 @@ async function maintain(world: World, random: Prng): Promise<void> {
     await deb("cc"),
     await deb("cc", `${stamp}x`),
   ];
-  const first = await edit("add", repo, aa);
+  const [npm, wheel] = [join(local, "dd.tgz"), join(local, "ee-1-py3-none-any.whl")];
+  await writeFile(npm, npmOf("dd", "1.0.0"));
+  await writeFile(wheel, wheelOf("ee", "1"));
+  const first = await edit("add", repo, aa, npm, wheel);
   await world.breakOff(random.below(100), "add", repo, bb, ...pool.key(tree));
   const jobs = await Promise.allSettled([bb, cc, rival].map((file) => edit("add", repo, file)));
   const refusals = jobs.flatMap((job) => (job.status === "rejected" ? String(job.reason) : []));
@@ -48,9 +51,9 @@ async function maintain(world: World, random: Prng): Promise<void> {
     [true],
   );
   const full = Math.max(...jobs.map((job) => (job.status === "fulfilled" ? job.value : 0)));
-  assert.equal(await listed(full), "aa bb cc");
+  assert.equal(await listed(full), "aa bb cc dd ee");
   const raced = await Promise.all([
-    edit("rm", `${repo}/pool/aa`),
+    edit("rm", `${repo}/pool/aa`, `${repo}/dd`, `${repo}/files/ee`),
     edit("add", repo, aa, "--suite", "new"),
   ]);
   assert.equal(await listed(Math.max(...raced)), raced[0] > raced[1] ? "bb cc" : "aa bb cc");
@@ -58,7 +61,7 @@ async function maintain(world: World, random: Prng): Promise<void> {
   if (isTakenDown) await edit("takedown", `${repo}/pool/bb`, "--reason", "malware");
   if (!model.mayCollect) {
     const last = await edit("rollback", repo, String(full));
-    assert.equal(await listed(last), isTakenDown ? "aa cc" : "aa bb cc");
+    assert.equal(await listed(last), isTakenDown ? "aa cc dd ee" : "aa bb cc dd ee");
     for (let height = first; height < last; height++) await listed(height);
   }
   await edit("rm", repo, "--max-delete", "100%");

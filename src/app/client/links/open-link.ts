@@ -1,9 +1,8 @@
-import { createHash } from "node:crypto";
 import { CodedError } from "../../../core/base/index.ts";
 import { Ed25519Verifier } from "../../../core/crypto/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { LoadedNetwork } from "../../shared/genesis/index.ts";
-import { type LogWitnessOptions, MarkFile, MirrorClient } from "../verify/index.ts";
+import { fetchWhole, type LogWitnessOptions, MarkFile, MirrorClient } from "../verify/index.ts";
 import type { VerifiedView, ViewOptions } from "../view/index.ts";
 import { findMirror, type LinkedMirror, serversFor } from "./find-mirror.ts";
 import { resolveTarget } from "./link-target.ts";
@@ -85,18 +84,5 @@ export async function readLink(
       "TOO_LONG",
       `${view.target} has ${file.size} bytes; raise bytesMax, or save the file with download`,
     );
-  const content = Buffer.alloc(file.size);
-  let length = 0;
-  await view.client.large(file, {
-    offset: async () => length,
-    hash: async () => createHash("sha256").update(content.subarray(0, length)),
-    write: async (piece) => {
-      content.set(piece, length);
-      length += piece.length;
-    },
-    reset: async () => {
-      length = 0;
-    },
-  });
-  return content;
+  return fetchWhole(view.client, file);
 }

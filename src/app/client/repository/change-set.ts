@@ -34,6 +34,10 @@ export class ChangeSet {
     return [...this.#differences.values()].some(differs);
   }
 
+  get written(): readonly string[] {
+    return [...this.#differences.values()].flatMap(({ path, after }) => (after ? path : []));
+  }
+
   has(path: string): boolean {
     return this.#differences.has(path);
   }

@@ -43,7 +43,10 @@ export function writeSources(
   return edit.write(sourcesPath, text === noSources ? undefined : Buffer.from(text));
 }
 
-/** Finds all packages of a repository. It reads only the indices that have changed since the last time. */
+/** The indices that a folder writes. */
+const folderIndex = /^dists\/stable\/.*\/Packages\.gz$|\/(repomd\.xml|index\.json)$/;
+
+/** Finds the packages in those indices. It reads only the indices that have changed since the last time. */
 export class ListedPackages {
   /** By the path and hash of an index. Bound: one state of the repository. */
   #known: ReadonlyMap<string, readonly string[]> = new Map();
@@ -54,8 +57,7 @@ export class ListedPackages {
     const paths = new ManagedPaths(files);
     const known = new Map<string, readonly string[]>();
     for (const [index, leaf] of leaves) {
-      if (leaf.kind !== "file" || !/\/(Packages\.gz|repomd\.xml|index\.json)$/.test(index))
-        continue;
+      if (leaf.kind !== "file" || !folderIndex.test(index)) continue;
       const key = `${leaf.digest} ${index}`;
       known.set(key, this.#known.get(key) ?? (await listedIn(index, files, paths)));
     }

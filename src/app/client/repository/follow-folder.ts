@@ -26,7 +26,7 @@ import type { OrderedDifference } from "../publish/index.ts";
 import { type LocalPackage, readPackage } from "./add-packages.ts";
 import { ChangeSet } from "./change-set.ts";
 import { ListedPackages, readSources, writeSources } from "./folder-records.ts";
-import { plainCopies, remaining, unmanaged } from "./plain-files.ts";
+import { plainCopies, refuseClashes, remaining, unmanaged } from "./plain-files.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf } from "./repository-files.ts";
 
@@ -114,22 +114,15 @@ export class PackageFolder {
           ...(await remaining(earlier.files, plain, edit)),
         ]),
       });
-      const hasPython = changes.has(pythonMarker) || (await edit.entry(pythonMarker)) !== undefined;
-      let isEffective = changes.isEffective;
-      for await (const one of unmanaged(
-        plain,
-        { files: edit.files, supplied: earlier.files },
-        (path) =>
-          changes.has(path) || listed.has(path) || (hasPython && path === "simple/index.html"),
-      )) {
-        pass.inputs.push(one);
-        options.into.push(one);
-        isEffective = true;
-      }
+      const sent = await unmanaged(plain, { files: edit.files, supplied: earlier.files }, (path) =>
+        changes.has(path === "simple/index.html" ? pythonMarker : path),
+      );
+      refuseClashes(sent, differences, changes);
+      for (const one of sent) options.into.push(one);
       await hooks?.onCompared({
         treeRoot: compared.treeRoot,
         localRoot: undefined,
-        differences: isEffective ? pass.inputs : [],
+        differences: changes.isEffective || sent.length > 0 ? [...pass.inputs, ...sent] : [],
       });
       return {
         ...compared,

@@ -1,8 +1,9 @@
 import { posix } from "node:path";
-import { type Digest, isDigest } from "../../../core/base/index.ts";
+import { CodedError, type Digest, isDigest } from "../../../core/base/index.ts";
 import { parsePath } from "../../../core/mirror/index.ts";
 import { formatOfPath } from "../../shared/packages/index.ts";
 import { removedDirectory } from "../../shared/repository-layout/index.ts";
+import { ManagedPaths } from "./managed-paths.ts";
 import { findRepository, RepositoryFiles, type RepositoryPlace } from "./repository-files.ts";
 
 /** A package file that a repository has, or once had. */
@@ -13,17 +14,30 @@ export interface PackageVersion {
   readonly isPresent: boolean;
 }
 
-/** Returns the package file at a path of a tree, or all versions in the directory of one package; otherwise none. */
+/** Returns the package file at a path of a tree, or all versions in the directory of one package; otherwise none. Throws USAGE for an index. */
 export async function findVersions(
   place: Omit<RepositoryPlace, "directory">,
   treePath: string,
 ): Promise<readonly PackageVersion[]> {
   if (!parsePath(treePath).ok) return [];
   const tree = new RepositoryFiles({ ...place, directory: "" });
-  const found = await findRepository(tree, `${treePath}/-/`);
+  const found = await findRepository(
+    tree,
+    (await tree.file(treePath)) ? treePath : `${treePath}/-/`,
+  );
   if (found === undefined) return [];
   const files = new RepositoryFiles({ ...place, directory: found.directory });
-  const target = found.path.slice(0, -"/-/".length);
+  const target = found.path.replace(/\/-\/$/, "");
+  // Every later edit must read the index.
+  if (
+    !target.endsWith(".metadata") &&
+    (await files.file(target)) &&
+    (await new ManagedPaths(files).generatorOf(target))
+  )
+    throw new CodedError(
+      "USAGE",
+      `${JSON.stringify(treePath)} is part of an index; take down the package, and then an earlier index with --height`,
+    );
   const paths = [target];
   for (const directory of [target, `${target}/-`])
     for (const above of ["", `${removedDirectory}/`])

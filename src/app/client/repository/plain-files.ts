@@ -1,12 +1,15 @@
 // The files of a served folder that are no packages.
 
+import type { PackageFormat } from "../../shared/packages/index.ts";
 import { foreignIndexError, formatOfPath } from "../../shared/packages/index.ts";
 import {
   isBookkeeping,
   markerDirectory,
   removedDirectory,
 } from "../../shared/repository-layout/index.ts";
+import { directoriesAbove } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
+import { type ChangeSet, inTheWay } from "./change-set.ts";
 import { ManagedPaths } from "./managed-paths.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf } from "./repository-files.ts";
@@ -44,16 +47,19 @@ export async function plainCopies(
 }
 
 /** The gate for plain files. It leaves out a deletion of what any repository manages, and throws FOREIGN_INDEX for a write. */
-export async function* unmanaged(
+export async function unmanaged(
   differences: readonly OrderedDifference[],
   { files, supplied }: { readonly files: RepositoryFiles; readonly supplied: ReadonlySet<string> },
   isTaken: (path: string) => boolean,
-): AsyncGenerator<OrderedDifference> {
+): Promise<readonly OrderedDifference[]> {
+  const passed: OrderedDifference[] = [];
   for (const one of differences) {
     const isIndex = /^(dists\/[^/]+\/(In)?Release|repodata\/repomd\.xml)$/.test(one.path);
-    if (!isIndex && !isTaken(one.path) && !(await isManaged(one, files, supplied))) yield one;
+    if (!isIndex && !isTaken(one.path) && !(await isManaged(one, files, supplied)))
+      passed.push(one);
     else if (one.after !== undefined) throw foreignIndexError(one.path);
   }
+  return passed;
 }
 
 async function isManaged(
@@ -68,11 +74,43 @@ async function isManaged(
     found.directory === ""
       ? files
       : new RepositoryFiles({ ...files.place, directory: found.directory });
-  if (formatOfPath(found.path) === undefined)
+  if (found.path === "simple/index.html")
+    return (
+      before === undefined && (await repository.entry(`${markerDirectory}/python`)) !== undefined
+    );
+  const format = formatOfPath(found.path);
+  if (format === undefined)
     return (
       isBookkeeping(found.path) ||
       (await new ManagedPaths(repository).generatorOf(found.path)) !== undefined
     );
-  if (before !== undefined) return repository !== files || !supplied.has(path);
+  if (before !== undefined) return !supplied.has(path) || isListed(found.path, format, repository);
   return (await repository.entry(`${removedDirectory}/${found.path}`)) !== undefined;
+}
+
+async function isListed(
+  path: string,
+  format: PackageFormat,
+  repository: RepositoryFiles,
+): Promise<boolean> {
+  for (const index of (await new ManagedPaths(repository).describe(path))?.indices ?? [])
+    for (const [listed] of await format.read(index, repository)) if (listed === path) return true;
+  return false;
+}
+
+/** Throws KIND_CHANGED if a plain file would replace a directory that stays, or the reverse. */
+export function refuseClashes(
+  sent: readonly OrderedDifference[],
+  all: readonly OrderedDifference[],
+  changes: ChangeSet,
+): void {
+  const deleted = new Set(sent.flatMap(({ path, after }) => (after ? [] : path)));
+  const staying = all.flatMap(({ path, isReplaced }) =>
+    isReplaced && !deleted.has(path) && !changes.isDeleted(path) ? path : [],
+  );
+  const files = new Set([...staying, ...changes.written]);
+  const directories = new Set([...files].flatMap(directoriesAbove));
+  for (const { path, after } of sent)
+    if (after && (directories.has(path) || directoriesAbove(path).some((one) => files.has(one))))
+      throw inTheWay(path);
 }

@@ -4,7 +4,7 @@ import { isCovered, signingRules } from "../../../core/mirror/index.ts";
 import { releaseDateS } from "../../shared/repository-layout/index.ts";
 import type { LocalChanges, Remote } from "../changes/index.ts";
 import { certifiedPolicy } from "../publish/index.ts";
-import { download } from "./repository-files.ts";
+import { fetchWhole } from "../verify/index.ts";
 
 const releasePath = /(^|\/)(In)?Release$/;
 const releaseBytesMax = 16 * 1024 * 1024;
@@ -20,7 +20,7 @@ export async function refuseEarlierRelease(
 ): Promise<void> {
   const dateOf = async (leaf: Leaf | undefined): Promise<number> =>
     (leaf?.kind === "file" && leaf.size <= releaseBytesMax
-      ? releaseDateS((await download(client, leaf)).toString())
+      ? releaseDateS((await fetchWhole(client, leaf)).toString())
       : undefined) ?? Number.NaN;
   for await (const { path, before, after, local } of changes.differences()) {
     if (local !== undefined || !releasePath.test(path) || !before || !after) continue;

@@ -1,3 +1,4 @@
+import { inflateRawSync } from "node:zlib";
 import type { Digest } from "../../../core/base/index.ts";
 import type { Entry, Leaf } from "../../../core/mirror/index.ts";
 import type { IndexEntry, PackageFormat, RepositoryDraft } from "../../shared/packages/index.ts";
@@ -29,7 +30,7 @@ export interface PackageContent {
   readonly file?: string | undefined;
 }
 
-/** A package file at its path, with the content of `PATH.metadata` if there is one. */
+/** A package file at its path, with `PATH.metadata` if there is one: as a file, or its deflated content. */
 export interface Addition extends PackageContent {
   readonly path: string;
   readonly metadata?: Uint8Array | PackageContent | undefined;
@@ -139,7 +140,8 @@ export class RepositoryEdit implements RepositoryDraft {
     if (!this.#changes.has(this.files.inTree(marker)) && !(await this.files.entry(marker)))
       await this.write(marker, new Uint8Array(0));
     await this.#put(path, { leaf: { ...leaf, executable: false }, file });
-    if (metadata instanceof Uint8Array) await this.write(`${path}.metadata`, metadata);
+    if (metadata instanceof Uint8Array)
+      await this.write(`${path}.metadata`, inflateRawSync(metadata));
     else if (metadata !== undefined) await this.#put(`${path}.metadata`, metadata);
     await this.write(removedPath(path), undefined);
   }

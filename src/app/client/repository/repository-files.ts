@@ -1,4 +1,3 @@
-import { createHash } from "node:crypto";
 import type { Digest } from "../../../core/base/index.ts";
 import type { Entry, Leaf } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
@@ -7,7 +6,7 @@ import { foreignIndexError } from "../../shared/packages/index.ts";
 import { markerDirectory } from "../../shared/repository-layout/index.ts";
 import { directoriesAbove } from "../local/index.ts";
 import { joinTreePath } from "../publish/index.ts";
-import { fetchDescents, type MirrorClient } from "../verify/index.ts";
+import { fetchDescents, fetchWhole, type MirrorClient } from "../verify/index.ts";
 
 /** The longest index, and the bytes of those that stay in memory. */
 const indexBytesMax = 256 * 1024 * 1024;
@@ -92,7 +91,7 @@ export class RepositoryFiles implements RepositoryView {
       this.#contents.clear();
       this.#cachedBytes = 0;
     }
-    const bytes = await download(this.place.client, entry);
+    const bytes = await fetchWhole(this.place.client, entry);
     this.#contents.set(entry.digest, bytes);
     this.#cachedBytes += bytes.length;
     return bytes;
@@ -101,24 +100,6 @@ export class RepositoryFiles implements RepositoryView {
 
 /** The leaf of a regular file. */
 export type FileLeaf = Extract<Leaf, { kind: "file" }>;
-
-/** Fetches and verifies a file that fits into memory. */
-export async function download(client: MirrorClient, file: FileLeaf): Promise<Buffer> {
-  const bytes = Buffer.alloc(file.size);
-  let length = 0;
-  await client.large(file, {
-    offset: async () => length,
-    hash: async () => createHash("sha256").update(bytes.subarray(0, length)),
-    write: async (piece) => {
-      bytes.set(piece, length);
-      length += piece.length;
-    },
-    reset: async () => {
-      length = 0;
-    },
-  });
-  return bytes;
-}
 
 /** The paths that a repository may manage. Others need no search for one. */
 const managedPath =

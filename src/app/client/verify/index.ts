@@ -18,6 +18,7 @@ export {
 export { ContentClient, locateContent, poolOf } from "./read/content-client.ts";
 export { fetchBulk, mediumBytesMax } from "./read/fetch-bulk.ts";
 export type { ChunkedFile } from "./read/fetch-chunks.ts";
+export { fetchWhole } from "./read/fetch-whole.ts";
 export { FetchedNodes } from "./read/fetched-nodes.ts";
 export { isLocalIoError, withPath } from "./read/local-io.ts";
 export { AbsentError, internalsOf, MirrorClient } from "./read/mirror-client.ts";

@@ -27,7 +27,7 @@ export interface IndexEntry {
 
 /** What a package file contains. */
 export interface InspectedPackage extends IndexEntry {
-  /** The content of `PATH.metadata`. */
+  /** The content of `PATH.metadata`, deflated, so that it takes no more memory than its package has bytes. */
   readonly metadata?: Uint8Array;
 }
 

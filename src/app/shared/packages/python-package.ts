@@ -1,5 +1,6 @@
 // Reads wheels and source distributions, by the PyPA's specifications of both and of core metadata.
 
+import { deflateRawSync } from "node:zlib";
 import { sha256 } from "../../../core/crypto/index.ts";
 import type { ProjectFile } from "../import/index.ts";
 import { canonicalVersion, normaliseName, versionOf } from "../import/index.ts";
@@ -9,10 +10,12 @@ import { demand, type InspectedPackage, type PackageFile, validField } from "./p
 const wheelName = /^[\w.]+-[\w.!+]+(-\d[\w.]*)?(-[\w.]+){3}\.whl$/;
 
 function fieldOf(metadata: Buffer, name: string): string | undefined {
-  const [head = ""] = metadata.toString().split(/\r?\n\r?\n/, 1);
+  const ends = ["\n\n", "\n\r\n"].map((end) => metadata.indexOf(end)).filter((end) => end >= 0);
+  const head = metadata.toString("utf8", 0, Math.min(metadata.length, ...ends));
   const lines = head.match(new RegExp(`(?<![^\\n])${name}:[^]*?(?=\\n(?![ \\t])|$)`, "gi")) ?? [];
   demand(lines.length <= 1, `its metadata repeats the field ${name}`);
-  return lines[0]?.slice(name.length + 1).trim() || undefined;
+  // A slice would keep the whole text in memory.
+  return Buffer.from(lines[0]?.slice(name.length + 1).trim() ?? "").toString() || undefined;
 }
 
 /** The text of an index entry. The page derives the URL from the name. */
@@ -69,6 +72,6 @@ export async function inspectPython(file: PackageFile): Promise<InspectedPackage
     path: `files/${name}/${filename}`,
     index: `simple/${name}/index.json`,
     text,
-    ...(isWheel && { metadata }),
+    ...(isWheel && { metadata: Buffer.from(deflateRawSync(metadata)) }),
   };
 }
