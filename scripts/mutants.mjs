@@ -4,7 +4,7 @@
 // --from starts with the K-th bug. --by tries only seeds, the tests near a bug or random walks, and skips the run
 // without a bug.
 // --list only checks that every bug can be planted.
-import { spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
 import {
   cpSync,
   existsSync,
@@ -39,6 +39,11 @@ for (const name of readdirSync(root))
   if (name !== "node_modules" && name !== ".git")
     cpSync(join(root, name), join(work, name), { recursive: true });
 symlinkSync(join(root, "node_modules"), join(work, "node_modules"));
+
+/** Commands and hosts run from the bundle. */
+function bundle() {
+  execFileSync(process.execPath, ["scripts/bundle.mjs"], { cwd: work });
+}
 
 function plant({ file, find, put }) {
   const path = join(work, "dist/src", file);
@@ -222,6 +227,7 @@ for (const [i, mutant] of chosen.entries()) {
   }
   if (mutant.story !== undefined) storyArguments(mutant.story);
   if (!values.list) {
+    if (mutant.isBundled) bundle();
     const isWalked = values.by === "walk" || (values.by === "all" && mutant.story !== undefined);
     const isSimulated = !isWalked && values.by !== "near" && mutant.test === undefined;
     const seeds = isSimulated ? bySeeds(mutant.file) : null;
@@ -239,6 +245,7 @@ for (const [i, mutant] of chosen.entries()) {
     console.log(`${i + 1}/${chosen.length} ${mutant.says}: ${verdict.slice(0, 140)}`);
   }
   for (const undo of undos.reverse()) undo();
+  if (mutant.isBundled && !values.list) bundle();
 }
 rmSync(work, { recursive: true, force: true });
 const alive = rows.filter(({ verdict }) => verdict === "SURVIVES");

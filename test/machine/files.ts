@@ -125,7 +125,7 @@ export function replaceFiles(): void {
   Object.assign(promises, fast, {
     open: async (...args: unknown[]) => new Handle(sync("open")(...args) as number),
   });
-  for (const name of ["open", "read", "write", "writev", "close", "fsync", "fdatasync"])
+  for (const name of ["open", "read", "write", "writev", "close", "fstat", "fsync", "fdatasync"])
     calls[name] = calledBack(name);
   Object.assign(fs, {
     openAsBlob: async (path: string) => new Blob([fs.readFileSync(path)]),

@@ -36,6 +36,8 @@ function* chosen(): Generator<readonly [number, Walk]> {
 await Promise.all([
   ...allCommands.map(({ load }) => load()),
   import("../../src/app/shared/import/index.ts"),
+  import("tar-stream"),
+  import("yauzl"),
   import("../../src/cli/failure.ts"),
   import("../../src/app/client/changes/own-signatures.ts"),
   import("../../src/app/client/changes/linked-signatures.ts"),

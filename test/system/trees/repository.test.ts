@@ -73,13 +73,15 @@ describe("package repositories", () => {
       onWarning: () => undefined,
     };
     await addPackages(files, "race", options);
+    // The removal then changes no index.
+    await edit("rm", "race/dists/stable");
     let attempts = 0;
     const beforeSending = async () => {
       if (++attempts === 1) await addPackages(files, "race", { ...options, suite: "new" });
       return {};
     };
     await updateTree({ ...sessionOf(options), beforeSending }, removalUpdate(["race/pool/aa"], {}));
-    assert.deepEqual([await listed("race"), attempts], [["bb_1_all.deb", "bb_1_all.deb"], 2]);
+    assert.deepEqual([await listed("race"), attempts], [["bb_1_all.deb"], 2]);
   });
 
   test("one command takes down all versions, and no rollback lists them again", async () => {
