@@ -3,6 +3,7 @@ import { algorithms } from "../src/app/shared/genesis/index.ts";
 import { printJson, printLine, printStderr, printTable } from "../src/cli/lib/output.ts";
 import { benchArchive } from "./archive/archive.ts";
 import { benchBroadcast, benchBroadcastSoak } from "./broadcast.ts";
+import { benchBytes } from "./bytes/bytes.ts";
 import { benchCache } from "./cache.ts";
 import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";
@@ -48,9 +49,12 @@ const { values, positionals } = parseArgs({
     program: { type: "string" },
     /** For `archive`: number of files. */
     files: { type: "string", default: "100000" },
-    /** For `archive`: where it works, and keeps the generated tree for the next run. */
+    /** For `bytes`: the size of the archive, and the memory that the machine keeps, in 10^9 bytes. */
+    gigabytes: { type: "string", default: "5" },
+    memory: { type: "string" },
+    /** For `archive` and `bytes`: where the generated tree stays for the next run. */
     dir: { type: "string" },
-    /** For `wan` and `archive`: the scenarios to run, separated by commas. */
+    /** For `wan`, `archive` and `bytes`: the scenarios to run, separated by commas. */
     only: { type: "string" },
   },
 });
@@ -139,6 +143,14 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
   archive: () =>
     benchArchive({
       files: isSmall ? 200 : Number(values.files),
+      directory: values.dir,
+      names: values.only?.split(","),
+      isSmall,
+    }),
+  bytes: () =>
+    benchBytes({
+      gigabytes: isSmall ? 0.02 : Number(values.gigabytes),
+      memoryGB: values.memory === undefined ? undefined : Number(values.memory),
       directory: values.dir,
       names: values.only?.split(","),
       isSmall,

@@ -46,6 +46,7 @@ function installNatives(work, cpu) {
   const locks = {
     [`node-linux-${cpu}`]: readJson("packaging/node/package-lock.json"),
     [`@lmdb/lmdb-linux-${cpu}`]: readJson("package-lock.json"),
+    [`@node-rs/crc32-linux-${cpu}-gnu`]: readJson("package-lock.json"),
   };
   const packages = {};
   const dependencies = {};
@@ -132,11 +133,12 @@ async function contents({ version, date, maintainer, natives, cpu }) {
   const gzip = (text) => gzipSync(text, { level: 9 });
   const node = join(natives, `node-linux-${cpu}`);
   const lmdb = join(natives, `@lmdb/lmdb-linux-${cpu}`);
+  const crc32 = `@node-rs/crc32-linux-${cpu}-gnu`;
   const doc = "usr/share/doc/smalti";
   const news = `smalti (${version}) unstable; urgency=medium\n\n  * See changelog.gz.\n\n -- ${maintainer}  ${date.toUTCString().replace("GMT", "+0000")}\n`;
   const addons = ["sodium", "locks"].map((name) => `dist/smalti/${name}/linux-${cpu}.node`);
   const needed = [...files, ...addons, ...packages.map((path) => join(path, "package.json"))];
-  const unbundled = [...packages.map((path) => join(root, path)), lmdb];
+  const unbundled = [...packages.map((path) => join(root, path)), lmdb, join(natives, crc32)];
   const components = [
     ...readJson("dist/smalti/sbom.cdx.json").components,
     ...unbundled.map(npmComponent),
@@ -153,6 +155,10 @@ async function contents({ version, date, maintainer, natives, cpu }) {
     ...["package.json", "index.js", "node.napi.glibc.node"].map((name) => [
       join(home, "node_modules/@lmdb", `lmdb-linux-${cpu}`, name),
       readFileSync(join(lmdb, name)),
+    ]),
+    ...["package.json", `crc32.linux-${cpu}-gnu.node`].map((name) => [
+      join(home, "node_modules", crc32, name),
+      readFileSync(join(natives, crc32, name)),
     ]),
     ["usr/bin/smalti", readFileSync(join(debian, "smalti")), 0o755],
     ["usr/lib/systemd/system/smalti@.service", readFileSync(join(debian, "smalti@.service"))],

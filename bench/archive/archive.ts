@@ -83,6 +83,6 @@ async function attempt(name: string, scenario: () => Promise<void>): Promise<voi
   });
 }
 
-function rounded(_: string, value: unknown): unknown {
+export function rounded(_: string, value: unknown): unknown {
   return typeof value === "number" ? Number(value.toFixed(2)) : value;
 }

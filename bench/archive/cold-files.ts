@@ -52,8 +52,9 @@ const kinds: readonly Kind[] = [
   },
 ];
 
-async function startFloor(name: string, ...args: readonly string[]): Promise<Server> {
-  const child = spawn(process.execPath, [floorServer, ...args], {
+/** Starts a program that prints its port. */
+export async function startFloor(name: string, ...args: readonly string[]): Promise<Server> {
+  const child = spawn(process.execPath, args, {
     stdio: ["ignore", "pipe", "inherit"],
   });
   const [port] = await once(child.stdout, "data");
@@ -81,8 +82,8 @@ export async function measureColdFiles(site: Site): Promise<void> {
   try {
     if (await has("nginx", "-v"))
       servers.push({ name: "nginx", ...(await startNginx(pool.root, directory)) });
-    servers.push(await startFloor("Node, fixed bytes"));
-    servers.push(await startFloor("Node, one read", join(pool.root, pool.pathOf(0))));
+    servers.push(await startFloor("Node, fixed bytes", floorServer));
+    servers.push(await startFloor("Node, one read", floorServer, join(pool.root, pool.pathOf(0))));
     await site.idle();
     const length = Math.min(requestsMax, Math.floor(pool.files / kinds.length));
     for (const [i, kind] of kinds.entries()) {

@@ -22,6 +22,7 @@ export const packages = {
   chromium: ["chromium"],
   python3: ["python3"],
   pip: ["python3-pip"],
+  wrk: ["wrk"],
   wget: ["wget"],
   curl: ["curl"],
   git: ["git"],

@@ -97,6 +97,8 @@ export function corruptContent(host: GatewayContext, signer: Pick<Signer, "sign"
       return frames.ok ? ok(forgeMessages(frames.value)) : frames;
     },
     blobs: override(blobs, {
+      readNow: () => undefined,
+      shared: undefined,
       stream: (...range) => flipBit(blobs.stream(...range)),
       lend: (...range) => flipBit(blobs.lend(...range)),
       spliceOf: (digest) => {

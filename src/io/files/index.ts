@@ -32,4 +32,5 @@ export { lockStore } from "./lock-store.ts";
 export { isPassedSecret } from "./passed-secret.ts";
 export { PinnedPath } from "./pinned-path.ts";
 export { describeSecretPath } from "./secret-path.ts";
+export { withSpareBuffer } from "./spare-buffers.ts";
 export { readSignedText, readUserText } from "./user-text.ts";

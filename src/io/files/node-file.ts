@@ -1,4 +1,4 @@
-import { fdatasyncSync, writevSync } from "node:fs";
+import { fdatasyncSync, readSync, writevSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import type { OpenFile } from "../ports/index.ts";
 import { PinnedPath } from "./pinned-path.ts";
@@ -42,6 +42,10 @@ export class NodeFile implements OpenFile {
     position: number,
   ): Promise<{ readonly bytesRead: number }> {
     return this.#handle.read(into, offset, length, position);
+  }
+
+  readNow(into: Uint8Array, position: number): number {
+    return readSync(this.#handle.fd, into, 0, into.length, position);
   }
 
   write(

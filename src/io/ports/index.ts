@@ -19,6 +19,8 @@ export {
 
 /** An open file. Positions and lengths are in bytes. */
 export interface OpenFile {
+  /** Reads without the thread pool, and returns the number of bytes. */
+  readNow?(into: Uint8Array, position: number): number;
   read(
     into: Uint8Array,
     offset: number,
@@ -226,6 +228,10 @@ export interface BlobStore {
   ): Promise<{ readonly chunkBytes: number; readonly sums: Uint8Array } | undefined>;
   /** Returns how {@link putRecipe} derived a blob from another one, if it did so recently. */
   spliceOf?(digest: Digest): Splice | undefined;
+  /** Returns a small blob, verified, if that is likely to need no wait for the disk. */
+  readNow?(digest: Digest): Uint8Array | undefined;
+  /** Set if another process may send the files of large blobs. */
+  readonly shared?: SharedBlobs | undefined;
   /** Reads bytes `start` to `end` (exclusive), in verified pieces. */
   stream(digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array>;
   /**
@@ -238,13 +244,11 @@ export interface BlobStore {
     range: {
       readonly start: number;
       readonly end: number;
-      /** Bytes per read; 0 for the fastest size. */
-      readonly stretchBytes?: number;
       /** If false, a piece is valid only until the next one is requested. This halves the memory. */
       readonly isAhead?: boolean;
       /**
-       * A buffer of whole chunks that the store may read into. It overrides `stretchBytes`, and implies
-       * `isAhead: false`.
+       * A buffer that the store may read into. It implies `isAhead: false`. If it is shorter than a chunk, the store
+       * reads everything twice.
        */
       readonly room?: Buffer;
     },
@@ -397,4 +401,13 @@ export class DiskFullError extends StorageError {
   constructor(message: string, options?: { cause?: unknown }) {
     super("DISK_FULL", message, options);
   }
+}
+
+/** The files of large blobs, for a web server that runs as another user. */
+export interface SharedBlobs {
+  /**
+   * Makes the file of a blob readable, and returns its path below their directory; `undefined` if it has no plain file
+   * of its size. If it `isCurrent`, a recipe (delta) is then expanded in the background. Never rejects.
+   */
+  share(blob: SizedBlob, options: { readonly isCurrent: boolean }): Promise<string | undefined>;
 }

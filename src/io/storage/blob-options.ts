@@ -9,6 +9,8 @@ export interface BlobStoreOptions {
    * opens.
    */
   readonly hasRecipes?: boolean;
+  /** Whether another process sends the files of large blobs. New blobs then become no recipes. */
+  readonly isShared?: boolean;
   /** Remote storage for all immutable files. */
   readonly bucket?: Bucket | undefined;
   /** Identifies the host that owns the bucket's files. It stays the same if the disk is lost. */

@@ -48,6 +48,15 @@ export class BlobReader {
     return pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces);
   }
 
+  readNow(digest: Digest): Uint8Array | undefined {
+    const { index, packs, large } = this.#deps;
+    const location = index.get(digest);
+    if (location?.kind !== "packed") return undefined;
+    const bytes = Buffer.allocUnsafe(location.size);
+    const isRead = large.files.blocking.attempt(() => packs.readNow(location.position, bytes));
+    return isRead === true && sha256(bytes) === digest ? bytes : undefined;
+  }
+
   async *readMany(
     digests: readonly Digest[],
   ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
@@ -92,7 +101,7 @@ export class BlobReader {
   lend(digest: Digest, range: Parameters<BlobStore["lend"]>[1]): AsyncGenerator<Uint8Array> {
     const { room: buffer, isAhead = true } = range;
     if (buffer === undefined) return this.#stream(digest, range, rotatingBuffers(isAhead ? 2 : 1));
-    const bufferedRange = { ...range, stretchBytes: buffer.length };
+    const bufferedRange = { ...range, pieceBytes: buffer.length };
     return this.#stream(digest, bufferedRange, (bytes) => buffer.subarray(0, bytes));
   }
 

@@ -1,5 +1,6 @@
 import type { Digest } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
+import type { SizedBlob } from "../ports/index.ts";
 import {
   BlobError,
   type BlobState,
@@ -25,6 +26,7 @@ import { RecentBlobs } from "./recent-blobs.ts";
 import { reconcilePacks } from "./reconcile-packs.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
+import { SharedFiles } from "./shared-files.ts";
 
 /** State-store key that is set while no blob is a recipe (delta), because recipes are turned off. */
 export const expandedKey = "blob-expanded";
@@ -48,6 +50,7 @@ export class FileBlobStore implements BlobStore {
   readonly erasure: FileBlobErasure;
   readonly suspects: FileBlobSuspects;
   readonly space: DiskBudget;
+  readonly shared: SharedFiles | undefined;
 
   constructor(deps: {
     readonly state: StateStore;
@@ -55,9 +58,14 @@ export class FileBlobStore implements BlobStore {
     readonly large: LargeBlobs;
     readonly cold: ColdFiles | undefined;
     readonly hasRecipes: boolean;
+    readonly isShared: boolean;
   }) {
-    // A bucket stores only whole files.
-    this.#hasRecipes = deps.hasRecipes && deps.cold === undefined;
+    // A bucket stores only whole files, and a proxy sends only those.
+    this.#hasRecipes = deps.hasRecipes && deps.cold === undefined && !deps.isShared;
+    const expand = ({ digest }: SizedBlob): Promise<void> =>
+      this.erasure.during({ digest }, () => this.expandRecipe(digest));
+    this.shared =
+      deps.isShared && deps.cold === undefined ? new SharedFiles(deps.large, expand) : undefined;
     this.#state = deps.state;
     this.#index = new BlobIndex(deps.state, deps.large.volumes);
     this.#packs = deps.packs;
@@ -259,6 +267,10 @@ export class FileBlobStore implements BlobStore {
     return this.#reader.read(digest);
   }
 
+  readNow(digest: Digest): Uint8Array | undefined {
+    return this.#reader.readNow(digest);
+  }
+
   readMany(digests: readonly Digest[]): ReturnType<BlobReader["readMany"]> {
     return this.#reader.readMany(digests);
   }
@@ -301,6 +313,7 @@ export class FileBlobStore implements BlobStore {
   }
 
   async close(): Promise<void> {
+    await this.shared?.close();
     await this.cold?.close();
     await this.#large.journal.close();
     await this.#packs.close();

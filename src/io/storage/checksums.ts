@@ -1,9 +1,10 @@
 import { createHash } from "node:crypto";
-import { constants } from "node:fs";
+import { closeSync, constants, openSync, readSync } from "node:fs";
 import { open, rename } from "node:fs/promises";
-import { crc32 } from "node:zlib";
 import { type Digest, limits } from "../../core/base/index.ts";
+import { withSpareBuffer } from "../files/index.ts";
 import { BlobError } from "../ports/index.ts";
+import { crc32 } from "./crc32.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 /** Bytes that are written or read at once. */
@@ -67,16 +68,17 @@ export class BlobHasher {
 /** Reads the first `length` bytes of a file into a new {@link BlobHasher}. */
 export async function hashPrefix(handle: BlobFile, length: number): Promise<BlobHasher> {
   const hasher = new BlobHasher();
-  const buffer = Buffer.allocUnsafe(Math.min(ioBytes, length));
-  for (let offset = 0; offset < length; offset += ioBytes) {
-    const { bytesRead } = await handle.read(
-      buffer,
-      0,
-      Math.min(buffer.length, length - offset),
-      offset,
-    );
-    hasher.update(buffer.subarray(0, bytesRead));
-  }
+  await withSpareBuffer(ioBytes, async (buffer) => {
+    for (let offset = 0; offset < length; offset += ioBytes) {
+      const { bytesRead } = await handle.read(
+        buffer,
+        0,
+        Math.min(ioBytes, length - offset),
+        offset,
+      );
+      hasher.update(buffer.subarray(0, bytesRead));
+    }
+  });
   return hasher;
 }
 
@@ -113,13 +115,29 @@ export async function readChecksumFile(
   const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
   try {
     const content = await handle.readFile();
-    const end = checksumBytes * Math.ceil(size / chunkBytes);
-    const isIntact =
-      content.length === end + checksumBytes &&
-      content.readUInt32BE(end) === crc32(content.subarray(0, end));
-    if (isIntact) return content;
+    if (isChecksumFile(content, size)) return content;
     throw new BlobError("BLOB_CORRUPT", digest, `${path} is damaged`);
   } finally {
     await handle.close();
   }
+}
+
+/** Like {@link readChecksumFile}, without the thread pool. Returns `undefined` for a damaged file. */
+export function readChecksumFileNow(path: string, size: number): Buffer | undefined {
+  const fd = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  try {
+    const buffer = Buffer.allocUnsafe(checksumBytes * (Math.ceil(size / chunkBytes) + 2));
+    const content = buffer.subarray(0, readSync(fd, buffer, 0, buffer.length, 0));
+    return isChecksumFile(content, size) ? content : undefined;
+  } finally {
+    closeSync(fd);
+  }
+}
+
+function isChecksumFile(content: Buffer, size: number): boolean {
+  const end = checksumBytes * Math.ceil(size / chunkBytes);
+  return (
+    content.length === end + checksumBytes &&
+    content.readUInt32BE(end) === crc32(content.subarray(0, end))
+  );
 }

@@ -3,7 +3,14 @@ import { type FileHandle, mkdir, open, rename, rm, stat } from "node:fs/promises
 import { basename, join } from "node:path";
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../core/base/index.ts";
-import { ignoreAbsent, removeIfPresent, unlessAbsent, writeFully } from "../files/index.ts";
+import {
+  ignoreAbsent,
+  removeIfPresent,
+  unlessAbsent,
+  withSpareBuffer,
+  writeFully,
+} from "../files/index.ts";
+import type { SizedBlob } from "../ports/index.ts";
 import {
   BlobError,
   DiskFullError,
@@ -12,7 +19,7 @@ import {
   type StateStore,
 } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
-import { type BlobHasher, hashPrefix, writeChecksumFile } from "./checksums.ts";
+import { type BlobHasher, hashPrefix, ioBytes, writeChecksumFile } from "./checksums.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import { DiskBudget, type Disposables, type Meter } from "./disk-budget.ts";
 import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
@@ -58,6 +65,18 @@ async function writePart(
   }
 }
 
+/** Runs `work` once no other for that blob is `running`. */
+async function inTurn(
+  running: Map<Digest, Promise<void>>,
+  digest: Digest,
+  work: () => Promise<void>,
+): Promise<void> {
+  while (running.has(digest)) await running.get(digest)?.catch(() => undefined);
+  const done = work().finally(() => running.delete(digest));
+  running.set(digest, done);
+  await done;
+}
+
 function removeDrafts(directory: string): Promise<void> {
   return removeIfPresent(join(directory, "drafts"));
 }
@@ -99,6 +118,8 @@ export class LargeBlobs {
   readonly #partWrites = new Set<{ readonly path: string; readonly done: Promise<void> }>();
   /** Blobs that are being moved to their final names. Bound: one per upload or fetch that is being completed. */
   readonly #completing = new Map<Digest, Promise<void>>();
+  /** Bound: one each for an erasure, a migration and a proxy. */
+  readonly #expanding = new Map<Digest, Promise<void>>();
 
   constructor(directory: string, journal: LargeJournal, { cold, volumes }: LargeDeps) {
     this.journal = journal;
@@ -211,7 +232,11 @@ export class LargeBlobs {
   }
 
   /** Expands a recipe into a whole file. Throws like `LargeFiles.stream`, and DISK_FULL, STORAGE_WRITE_FAILED. */
-  async expandRecipe(
+  expandRecipe(blob: SizedBlob, isRemoved: () => boolean): Promise<void> {
+    return inTurn(this.#expanding, blob.digest, () => this.#expand(blob, isRemoved));
+  }
+
+  async #expand(
     blob: { readonly digest: Digest; readonly size: number },
     isRemoved: () => boolean,
   ): Promise<void> {
@@ -291,7 +316,9 @@ export class LargeBlobs {
         throw new BlobError("BLOB_MISSING", digest, message);
       }
       const sums = await hashPrefix(handle, offset);
-      const end = await writeReceived(handle, { blob, sums }, content);
+      const end = await withSpareBuffer(ioBytes, (buffer) =>
+        writeReceived(handle, { blob, sums, buffer }, content),
+      );
       if (end < size) return false;
       await handle.truncate(size);
       const commit = (): Promise<void> => this.#commitFile(blob, handle);
@@ -332,11 +359,8 @@ export class LargeBlobs {
   }
 
   /** Changes the files of a blob while nothing else does. */
-  async alone(digest: Digest, change: () => Promise<void>): Promise<void> {
-    while (this.#completing.has(digest)) await this.#completing.get(digest)?.catch(() => undefined);
-    const changing = change().finally(() => this.#completing.delete(digest));
-    this.#completing.set(digest, changing);
-    await changing;
+  alone(digest: Digest, change: () => Promise<void>): Promise<void> {
+    return inTurn(this.#completing, digest, change);
   }
 
   async #commitFile(blob: PartialBlob, handle: FileHandle): Promise<void> {

@@ -2,19 +2,22 @@ import { constants } from "node:fs";
 import { open, stat } from "node:fs/promises";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { BlobError } from "../ports/index.ts";
+import { BlockingBudget } from "./blocking-budget.ts";
 import {
   type BlobFile,
   BlobHasher,
   checksumBytes,
   hashPrefix,
   ioBytes,
-  matchChecksums,
   readChecksumFile,
+  readChecksumFileNow,
   writeChecksumFile,
 } from "./checksums.ts";
 import type { ColdCache } from "./cold-cache.ts";
 import { LargeDirectory } from "./large-directory.ts";
 import { RecipeFile, recipeFiles, totalExtentLength } from "./recipe.ts";
+import type { CheckedRead } from "./verified-pieces.ts";
+import { verifiedPieces } from "./verified-pieces.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 
@@ -29,6 +32,7 @@ interface IntactCopy {
  */
 export class LargeFiles {
   readonly directory: LargeDirectory;
+  readonly blocking: BlockingBudget = new BlockingBudget();
   readonly #cold: ColdCache | undefined;
   /** Running recomputations of lost checksum files. Bound: one per blob that is being read. */
   readonly #recomputing = new Map<Digest, Promise<void>>();
@@ -143,6 +147,8 @@ export class LargeFiles {
   /** Reads the checksum file of a blob. If the disk lost it, recomputes it from the copy in the bucket. */
   async #readChecksums(digest: Digest, size: number): Promise<Buffer> {
     const path = this.checksumPath(digest);
+    const cached = this.blocking.attempt(() => readChecksumFileNow(path, size));
+    if (cached !== undefined) return cached;
     const stored = await readChecksumFile(digest, path, size).catch((error: unknown) => {
       if (this.#cold === undefined) throw error;
       return ignoreDataLoss(error);
@@ -181,50 +187,34 @@ export class LargeFiles {
     {
       start,
       end,
-      stretchBytes: requestedBytes = 0,
-    }: { readonly start: number; readonly end: number; readonly stretchBytes?: number },
+      pieceBytes = ioBytes,
+    }: { readonly start: number; readonly end: number; readonly pieceBytes?: number },
     allocate: (bytes: number) => Buffer = Buffer.allocUnsafe,
   ): AsyncGenerator<Uint8Array> {
-    const path = this.path(digest);
-    const stride =
-      requestedBytes === 0
-        ? ioBytes
-        : Math.max(chunkBytes, requestedBytes - (requestedBytes % chunkBytes));
     const checksums = await this.#readChecksums(digest, size);
     let file = await this.open(digest);
-    const recoverAndRetry = async (
-      [from, to]: readonly [number, number],
-      readAndVerify: () => Promise<boolean>,
-    ): Promise<boolean> => {
+    const read: CheckedRead = async (buffer, offset, isIntact) => {
+      const attempt = async (): Promise<boolean> =>
+        (await file.read(buffer, 0, buffer.length, offset)).bytesRead === buffer.length &&
+        isIntact();
+      if (await attempt()) return;
       // A recipe may have been expanded in the meantime, and its base evicted.
       if (file instanceof RecipeFile) {
         const stale = file;
         file = await this.open(digest);
         await stale.close();
-        if (await readAndVerify()) return true;
+        if (await attempt()) return;
       }
-      const range = { start: from, end: to };
-      return (await this.#cold?.whileRestored(largeName(digest), range, readAndVerify)) === true;
+      const range = { start: offset, end: offset + buffer.length };
+      if ((await this.#cold?.whileRestored(largeName(digest), range, attempt)) !== true)
+        throw new BlobError(
+          "BLOB_CORRUPT",
+          digest,
+          `${this.path(digest)} is damaged near byte ${offset}`,
+        );
     };
     try {
-      for (let offset = start - (start % chunkBytes); offset < end; offset += stride) {
-        const length = Math.min(
-          stride,
-          size - offset,
-          Math.ceil((end - offset) / chunkBytes) * chunkBytes,
-        );
-        const buffer = allocate(length);
-        const readAndVerify = async (): Promise<boolean> => {
-          const { bytesRead } = await file.read(buffer, 0, length, offset);
-          return bytesRead === length && matchChecksums(buffer, checksums, offset / chunkBytes);
-        };
-        if (
-          !(await readAndVerify()) &&
-          !(await recoverAndRetry([offset, offset + length], readAndVerify))
-        )
-          throw new BlobError("BLOB_CORRUPT", digest, `${path} is damaged near byte ${offset}`);
-        yield buffer.subarray(Math.max(0, start - offset), Math.min(length, end - offset));
-      }
+      yield* verifiedPieces({ read, checksums, size }, { start, end, pieceBytes, allocate });
     } finally {
       await file.close();
     }

@@ -31,6 +31,7 @@ export async function openBlobStore(
     bucket,
     owner = "nobody",
     hasRecipes = true,
+    isShared = false,
     ...coldOptions
   }: BlobStoreOptions = {},
 ): Promise<FileBlobStore> {
@@ -72,7 +73,7 @@ export async function openBlobStore(
     segmentBytes:
       segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
   });
-  const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
+  const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes, isShared });
   try {
     await store.reindex(durable);
     await store.removeStalePartials();

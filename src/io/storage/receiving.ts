@@ -2,7 +2,7 @@ import type { FileHandle } from "node:fs/promises";
 import type { Digest } from "../../core/base/index.ts";
 import { isOutOfSpace, writeFully } from "../files/index.ts";
 import { BlobError, DiskFullError, type PartialBlob, StorageError } from "../ports/index.ts";
-import { type BlobHasher, ioBytes } from "./checksums.ts";
+import type { BlobHasher } from "./checksums.ts";
 
 /** On a slow link, a block is written after this many milliseconds, full or not: others read the file as it grows. */
 const bufferedMsMax = 200;
@@ -15,11 +15,12 @@ export async function writeReceived(
   target: {
     readonly blob: PartialBlob;
     readonly sums: BlobHasher;
+    readonly buffer: Buffer;
   },
   content: AsyncIterable<Uint8Array>,
 ): Promise<number> {
   const { digest, size, offset } = target.blob;
-  const buffer = Buffer.allocUnsafe(Math.max(0, Math.min(ioBytes, size - offset)));
+  const buffer = target.buffer.subarray(0, Math.max(0, size - offset));
   let position = offset;
   let buffered = 0;
   let flushedMs = performance.now();

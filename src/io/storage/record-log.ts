@@ -277,6 +277,11 @@ export class FileRecordLog implements RecordLog {
     });
   }
 
+  /** Reads the bytes of a record without the thread pool. The caller verifies them. */
+  readNow({ segment, offset }: Position, into: Uint8Array): boolean {
+    return this.#segments[segment]?.handle.readNow?.(into, offset + headBytes) === into.length;
+  }
+
   async *scan(from: Position): AsyncGenerator<LogRecord> {
     const { scanRecords = scanSegment } = this.#options;
     for (const segment of this.#segments.slice(from.segment)) {

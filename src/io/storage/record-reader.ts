@@ -1,5 +1,5 @@
-import { crc32 } from "node:zlib";
 import { type LogRecord, type OpenFile, type Position, StorageError } from "../ports/index.ts";
+import { crc32 } from "./crc32.ts";
 
 /** Bytes before each record: length u32, type u8, CRC-32 of type and bytes u32, all big-endian. */
 export const headBytes = 9;

@@ -6,17 +6,12 @@ import { Limiter } from "../../../src/app/shared/async/limiter.ts";
 
 test("the more large responses are open, the less of each is in memory", () => {
   const outflow = new Outflow(200);
-  const flows = Array.from({ length: 200 }, () => outflow.enter("192.0.2.1", () => undefined));
+  const flows = Array.from({ length: 417 }, () =>
+    outflow.enter("192.0.2.1", () => undefined, "buffer"),
+  );
   assert.deepEqual(
-    [0, 31, 32, 127, 128, 199].map((i) => [flows[i]?.stretchBytes, flows[i]?.isAhead]),
-    [
-      [0, true],
-      [0, true],
-      [262_144, true],
-      [262_144, true],
-      [262_144, false],
-      [262_144, false],
-    ],
+    [0, 31, 32, 127, 128, 415, 416].map((i) => (flows[i]?.bufferBytes ?? 0) / 1024),
+    [1024, 1024, 256, 256, 64, 64, 0],
   );
 });
 

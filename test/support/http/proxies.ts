@@ -11,6 +11,7 @@ import { until } from "../until.ts";
 
 export interface ReverseProxy {
   readonly url: string;
+  readonly pid: number;
   stop(): Promise<void>;
 }
 
@@ -106,5 +107,5 @@ async function launch(
     return (await runTool("curl", ["-sk", `${url}/.smalti/status.json`])).code === 0;
   };
   await until(responds, 20_000, () => `${tool} responds: ${log}`);
-  return { url, stop: () => endChild(child, "SIGKILL") };
+  return { url, pid: child.pid ?? 0, stop: () => endChild(child, "SIGKILL") };
 }

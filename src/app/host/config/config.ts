@@ -66,6 +66,8 @@ export const schema = v.strictObject({
       access_log: v.optional(v.string('expected a file name, e.g. "access.log"'), ""),
       /** Patterns of `TREE/PATH` for files that never change, so that caches may keep them. */
       immutable: v.optional(v.pipe(v.array(pathPattern), v.maxLength(256)), []),
+      /** Whether a proxy that offers it may send large files from the disk. */
+      sendfile: v.optional(v.boolean(), false),
     }),
     {},
   ),

@@ -6,7 +6,14 @@ import { SourceRanking, swarmPolicy } from "../../shared/transfer/index.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import { LinkLoad } from "./link-load.ts";
 import { type ContentSources, type MissingPiece, OfferRequests } from "./offer-requests.ts";
-import { type BlobPart, type ChunkedBlob, type Piece, shareOf, weightOf } from "./pieces.ts";
+import {
+  type BlobPart,
+  type ChunkedBlob,
+  joinParts,
+  type Piece,
+  shareOf,
+  weightOf,
+} from "./pieces.ts";
 import { runTransfers } from "./run-transfers.ts";
 import { TakenPieces } from "./taken-pieces.ts";
 
@@ -106,7 +113,9 @@ export class ContentSwarm {
     const rounds = new Set<Promise<void>>();
     try {
       const sources = { failedInRound: new Map(), outpaced: new Set<string>() };
-      await this.#runRounds({ ...job, ...sources, changes, taken, rounds });
+      taken.sources ??= new Set([...this.#sources.neighbours(), ...this.#sources.writers()]).size;
+      const pieces = joinParts(job.pieces, taken.sources);
+      await this.#runRounds({ ...job, ...sources, pieces, changes, taken, rounds });
       await Promise.all(rounds);
     } finally {
       await Promise.allSettled(rounds);
@@ -197,7 +206,7 @@ export class ContentSwarm {
         }
       };
       return {
-        weight: pieces.reduce((sum, piece) => sum + weightOf(piece), 0),
+        weight: pieces.reduce((sum, piece) => sum + Math.max(piece.size, weightOf(piece)), 0),
         isExempt: outpaced.has(source),
         run: fetch,
       };
@@ -212,7 +221,7 @@ export class ContentSwarm {
     const incomplete = new Set<Digest>();
     for (const [piece, entry] of pieces.entries()) {
       const { digest, part } = entry;
-      if (!missing.has(digest)) continue;
+      if (!isRequested(entry, missing)) continue;
       if (part !== undefined) chunkedBlobs.set(digest, part.blob);
       if (part !== undefined && this.#canSkip(part)) continue;
       wanted.push({ piece, size: weightOf(entry) });
@@ -284,4 +293,8 @@ function freePieces(
   return wanted.filter(
     ({ piece }) => !taken.isInTransit(piece) && !taken.isStored((pieces[piece] as Piece).digest),
   );
+}
+
+function isRequested({ digest, joined }: Piece, missing: SwarmJob["missing"]): boolean {
+  return joined !== "later" && missing.has(digest);
 }

@@ -17,6 +17,8 @@ export interface Piece {
   readonly digest: Digest;
   readonly size: number;
   readonly part?: BlobPart;
+  /** Set on the former parts of a blob that is fetched whole. The first stands for all. */
+  readonly joined?: "first" | "later";
 }
 
 /** Bytes `start` to `end` (exclusive) of a large blob. Its chunks can be checked one by one. */
@@ -51,14 +53,32 @@ export function piecesOf({ changes }: ChangeList): readonly Piece[] {
   return pieces;
 }
 
+/** In an update of at least `bytesMin`, a blob of up to this `fraction` of it is fetched whole. */
+const wholeBlobs = { bytesMin: 256 * 1024 * 1024, fraction: 1 / 32 };
+
+/**
+ * Returns the pieces as a host requests them, at the same positions. Parts cost each side another SHA-256, and gain
+ * nothing if there is one source, or enough blobs to keep all sources busy.
+ */
+export function joinParts(pieces: readonly Piece[], sources: number): readonly Piece[] {
+  const bytes = pieces.reduce((sum, { size }) => sum + size, 0);
+  if (bytes < wholeBlobs.bytesMin) return pieces;
+  const sizeMax = sources > 1 ? wholeBlobs.fraction * bytes : bytes;
+  return pieces.map((piece) => {
+    const { digest, part } = piece;
+    if (part === undefined || part.blob.size > sizeMax) return piece;
+    return { digest, size: part.blob.size, joined: part.start === 0 ? "first" : "later" };
+  });
+}
+
 export function* partsOf(blob: ChunkedBlob): Generator<BlobPart> {
   for (let start = 0; start < blob.size; start += partBytes)
     yield { blob, start, end: Math.min(blob.size, start + partBytes) };
 }
 
 /** Returns the weight of a piece in an offer, in bytes. Tiny pieces have a minimum, because each one costs time. */
-export function weightOf({ size }: Piece): number {
-  return Math.max(size, 4096);
+export function weightOf({ size, joined }: Piece): number {
+  return joined === undefined ? Math.max(size, 4096) : partBytes;
 }
 
 /**

@@ -8,6 +8,8 @@ import { Notifier } from "../../shared/async/index.ts";
 export class TakenPieces {
   /** The number of fetches that use it. */
   users = 0;
+  /** The number of sources when the first fetch began, so that all fetches divide the update alike. */
+  sources: number | undefined;
   /** Bound: the pieces of the update. */
   readonly #inTransit = new Set<number>();
   /** Blobs that one of the fetches has stored. Bound: the blobs of the update. */

@@ -22,12 +22,17 @@ const keysFile = v.object({
  * CONFIG_MALFORMED, KEY_UNSAFE.
  */
 export async function blobStoreOptions(
-  { blobs }: Config,
+  { blobs, http }: Config,
   home: Home,
   nodeKey: PublicKey,
 ): Promise<BlobStoreOptions> {
   const { s3, cache: cacheBytes, recipes: hasRecipes } = blobs;
-  if (s3 === undefined) return { hasRecipes };
+  if (s3 === undefined) return { hasRecipes, isShared: http.sendfile };
+  if (http.sendfile)
+    throw new ConfigError(
+      "CONFIG_MALFORMED",
+      "a proxy cannot send files from the cache of a bucket; remove [http] sendfile or [blobs.s3]",
+    );
   const keys = (): Promise<S3Credentials> => loadCredentials(home);
   // Reports missing credentials at startup.
   await keys();

@@ -150,18 +150,17 @@ async function* bulkBlobs(
 
 /** Yields one large blob as a bulk item. It reads a chunk at a time, so a stalled response holds little memory. */
 async function* largeItem(host: GatewayHost, digest: Digest, size: number): AsyncGenerator<Buffer> {
-  for (let start = 0; start < size; start += limits.blobChunkBytes) {
-    const pieces: Uint8Array[] = start === 0 ? [bulkHeader(digest, size)] : [];
-    const end = Math.min(size, start + limits.blobChunkBytes);
-    try {
-      for await (const piece of host.blobs.stream(digest, start, end)) pieces.push(piece);
-    } catch (error) {
-      host.refetchBlob({ digest, size });
-      // Once its header is sent, an item cannot be left out any more.
-      if (start > 0) throw error;
-      return;
+  const room = Buffer.allocUnsafe(limits.blobChunkBytes);
+  let header = [bulkHeader(digest, size)];
+  try {
+    for await (const piece of host.blobs.lend(digest, { start: 0, end: size, room })) {
+      yield Buffer.concat([...header, piece]);
+      header = [];
     }
-    yield Buffer.concat(pieces);
+  } catch (error) {
+    host.refetchBlob({ digest, size });
+    // Once its header is sent, an item cannot be left out any more.
+    if (header.length === 0) throw error;
   }
 }
 

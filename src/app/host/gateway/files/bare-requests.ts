@@ -9,7 +9,7 @@ import {
   observers,
   type TrafficObserver,
 } from "../traffic/observer.ts";
-import type { DirectResponse } from "./direct-files.ts";
+import type { DirectOutcome, DirectResponse } from "./direct-files.ts";
 import { type PlainRequest, readPlainRequest } from "./plain-requests.ts";
 
 /** A complete response with status 200. */
@@ -21,7 +21,7 @@ export interface RawResponse {
 /** Responses that need no framework. */
 export interface FastResponses {
   /** Begins the response for a file that is not cached, if that needs no framework. Never throws. */
-  directResponse(url: string, request: PlainRequest): DirectResponse | undefined;
+  directResponse(url: string, request: PlainRequest): DirectOutcome;
   /** Returns the complete response to a GET on a keep-alive connection, if one is cached. Never throws. */
   rawResponse(url: string): RawResponse | undefined;
 }
@@ -32,6 +32,8 @@ export interface FastResponses {
  */
 const plainGet =
   /GET (\/[!-~]{0,2048}) HTTP\/1\.1\r\n((?:[A-Za-z-]{1,32}: [ -~]{0,512}\r\n){1,16})\r\n/y;
+/** Up to this size, copying a body behind its headers costs less than writing both. */
+const copiedBytesMax = 3072;
 /** A new connection that sends nothing for this long is handed to Node and its timeouts, milliseconds. */
 const firstRequestTimeoutMs = 1000;
 
@@ -140,7 +142,8 @@ class BareConnection {
     if (response === undefined) return false;
     if (this.#fields === undefined) this.#keepAlive();
     [this.#fields, this.#request] = [fields, request];
-    if ("status" in response) this.#send(response, text, url);
+    if (response instanceof Promise) void this.#sendLater(response, text, url);
+    else if ("status" in response) this.#send(response, url);
     else {
       this.#socket.write(response.bytes);
       this.#report(url, 200, response.bodyBytes);
@@ -154,27 +157,30 @@ class BareConnection {
     observer?.log?.(describeBareRequest(this.#peer, url, this.#fields ?? ""), status, bytes);
   }
 
-  /** If the content cannot be read, the framework gets the request, and reports the error. */
-  #send({ status, headers, body }: DirectResponse, request: string, url: string): void {
+  #send({ status, headers, body, proxied }: DirectResponse, url: string): void {
     const socket = this.#socket;
     const head = responseHead(this.#deps.server, status, headers);
-    if (body === undefined) {
+    if (body === undefined) socket.write(head, "latin1");
+    else if (body.length <= copiedBytesMax) socket.write(joined(head, body));
+    else {
+      socket.cork();
       socket.write(head, "latin1");
-      return this.#report(url, status, 0);
+      socket.write(body);
+      socket.uncork();
     }
+    this.#report(url, proxied?.status ?? status, proxied?.bytes ?? body?.length ?? 0);
+  }
+
+  async #sendLater(outcome: DirectOutcome, request: string, url: string): Promise<void> {
+    const socket = this.#socket;
     this.#isReading = true;
-    const finish = (bytes: Buffer | undefined): void => {
-      this.#isReading = false;
-      if (socket.destroyed) return this.#report(url, clientClosed, 0);
-      if (bytes !== undefined) {
-        socket.write(joined(head, bytes));
-        this.#report(url, status, bytes.length);
-      }
-      if (socket.readableEnded) return void socket.end();
-      socket.resume();
-      if (bytes === undefined) this.#handOver(Buffer.from(request, "latin1"));
-    };
-    body.then(finish, () => finish(undefined));
+    const response = await outcome;
+    this.#isReading = false;
+    if (socket.destroyed) return this.#report(url, clientClosed, 0);
+    if (response !== undefined) this.#send(response, url);
+    if (socket.readableEnded) return void socket.end();
+    socket.resume();
+    if (response === undefined) this.#handOver(Buffer.from(request, "latin1"));
   }
 
   #onTimeout(): void {

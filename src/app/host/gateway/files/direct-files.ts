@@ -8,27 +8,39 @@ import { linkHeader } from "./mirror-links.ts";
 import { ociTree } from "./oci.ts";
 import type { PlainRequest } from "./plain-requests.ts";
 import { isFresh } from "./preconditions.ts";
+import { isProxySending, redirectHeaders, redirectStatus } from "./proxy-redirect.ts";
 import { rewriteKindFor } from "./rewritten-files.ts";
-import { parseRange, readSmall } from "./send-blob.ts";
+import { asBuffer, parseRange, readSmall } from "./send-blob.ts";
 import { StoredNodes } from "./stored-nodes.ts";
 import type { TreeHost } from "./tree-host.ts";
 import { resolvePath, type TreeLocation } from "./tree-location.ts";
 import { isWithheldAnywhere } from "./withheld.ts";
 
-/** A response whose body is still to be read. */
+/** A complete response. */
 export interface DirectResponse {
-  readonly status: 200 | 206 | 304;
+  readonly status: number;
   /** Names and values, alternating. */
   readonly headers: string[];
   readonly digest: Digest;
-  /** Rejects if the content cannot be read. */
-  readonly body: Promise<Buffer> | undefined;
+  readonly body?: Buffer;
+  /** What a proxy sends in its place. */
+  readonly proxied?: { readonly status: number; readonly bytes: number };
 }
+
+/** A response, now or after a read; `undefined` if the request needs the framework. A promise never rejects. */
+export type DirectOutcome = DirectResponse | undefined | Promise<DirectResponse | undefined>;
 
 /** A file of the newest state. */
 interface FoundFile
   extends Pick<TreeLocation, "record" | "tree" | "names" | "via" | "isImmutable"> {
   readonly file: File;
+}
+
+interface WantedContent {
+  readonly blob: File;
+  readonly request: PlainRequest;
+  readonly start: number;
+  readonly end: number;
 }
 
 const constantHeaders = [
@@ -60,27 +72,60 @@ export class DirectFiles {
     };
   }
 
-  /** Begins the response to a `GET`. Returns `undefined` if it needs the framework. Throws the errors of the store. */
-  respond(url: string, request: PlainRequest): DirectResponse | undefined {
+  /** Begins the response to a `GET`. Throws the errors of the store. */
+  respond(url: string, request: PlainRequest): DirectOutcome {
     const found = this.#find(url);
-    if (found === undefined) return undefined;
+    return found && this.#respondWith(found, url, request);
+  }
+
+  #respondWith(found: FoundFile, url: string, request: PlainRequest): DirectOutcome {
     const { digest, size } = found.file;
-    const isSmall = size <= limits.packedBlobBytesMax;
-    if ((!isSmall && request.isUnconditional) || !this.#host.blobs.has(digest)) return undefined;
+    const canSend = size <= limits.packedBlobBytesMax || isProxySending(this.#host, request.fields);
+    if ((!canSend && request.isUnconditional) || !this.#host.blobs.has(digest)) return undefined;
     const fields = fileHeaders(this.#host, found, found.file);
     const { etag = "", "last-modified": changed = "", "content-type": type = "" } = fields;
     // The order's time may be ahead of this host's.
     if (capAtNow(changed) !== changed) return undefined;
     const headers = this.#headersFor(url, fields);
     if (!request.isUnconditional && isFresh(request.fields, { etag, lastModified: changed }))
-      return { status: 304, headers, digest, body: undefined };
+      return { status: 304, headers, digest };
     const range = parseRange(request.fields, { etag, lastModified: fields["last-modified"], size });
-    if (!isSmall || range === "unsatisfiable") return undefined;
+    if (!canSend || range === "unsatisfiable") return undefined;
     const { start, end } = range ?? { start: 0, end: size };
     headers.push("content-type", type, "content-length", String(end - start));
     if (range !== undefined) headers.push("content-range", `bytes ${start}-${end - 1}/${size}`);
-    const body = readSmall(this.#host, digest, { start, end });
-    return { status: range === undefined ? 200 : 206, headers, digest, body };
+    const response = { status: range === undefined ? 200 : 206, headers, digest };
+    return this.#withContent(response, { blob: found.file, request, start, end });
+  }
+
+  #withContent(
+    response: DirectResponse,
+    { blob, request, start, end }: WantedContent,
+  ): DirectOutcome {
+    const { digest, size } = blob;
+    if (size <= limits.packedBlobBytesMax) return this.#withBody(response, { start, end });
+    const proxied = { status: response.status, bytes: end - start };
+    return redirectHeaders(this.#host, request.fields, {
+      ...response,
+      blob,
+      isCurrent: true,
+    }).then(
+      (redirect) => redirect && { status: redirectStatus, headers: redirect, digest, proxied },
+    );
+  }
+
+  /** If the content cannot be read, the framework reports the error. */
+  #withBody(
+    { status, headers, digest }: DirectResponse,
+    range: Readonly<Record<"start" | "end", number>>,
+  ): DirectOutcome {
+    const bytes = this.#host.blobs.readNow?.(digest);
+    if (bytes !== undefined)
+      return { status, headers, digest, body: asBuffer(bytes.subarray(range.start, range.end)) };
+    return readSmall(this.#host, digest, range).then(
+      (body) => ({ status, headers, digest, body }),
+      () => undefined,
+    );
   }
 
   #find(url: string): FoundFile | undefined {

@@ -5,12 +5,14 @@ import { BoundedSet, type Digest } from "../../../../core/base/index.ts";
 import { apiPrefix } from "../../../shared/api/index.ts";
 import { hasSpareTime } from "../limits/fair-share.ts";
 import { notePending } from "../limits/pipelines.ts";
+import { sentByProxy } from "../traffic/observer.ts";
 import {
   type FastResponses,
   type RawResponse,
   responseHead,
   serveBareRequests,
 } from "./bare-requests.ts";
+import type { DirectOutcome } from "./direct-files.ts";
 import { DirectFiles, type DirectResponse } from "./direct-files.ts";
 import { type PlainRequest, readPlainRequest } from "./plain-requests.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
@@ -86,31 +88,33 @@ export class HotFiles implements FastResponses {
     }
     const direct = this.directResponse(url, request);
     if (direct === undefined) return false;
-    const send = (body?: Buffer): void =>
-      void response.writeHead(direct.status, direct.headers).end(body);
-    if (direct.body === undefined) send();
-    else {
+    const send = (ready: DirectResponse | undefined): void => {
+      if (ready === undefined) return passOn();
+      if (ready.proxied !== undefined) sentByProxy.set(response, ready.proxied);
+      response.writeHead(ready.status, ready.headers).end(ready.body);
+    };
+    if (direct instanceof Promise) {
       notePending(socket, response);
-      direct.body.then(send, passOn);
-    }
+      void direct.then(send);
+    } else send(direct);
     return true;
   }
 
-  directResponse(url: string, request: PlainRequest): DirectResponse | undefined {
+  directResponse(url: string, request: PlainRequest): DirectOutcome {
     try {
       const host = this.#useCurrentHost();
       // On a busy host, the framework queues the requests of each client.
       if (!hasSpareTime(this.#framework)) return undefined;
       const response = this.#direct?.respond(url, request);
-      if (response?.status !== 200) return response;
-      if (this.#requestedOnce.has(response.digest)) {
-        const remember = this.#writerFor(host, url, response.digest);
-        response.body?.then(
-          (body) => remember(response.headers, body),
-          () => undefined,
-        );
-      } else this.#requestedOnce.add(response.digest);
-      return response;
+      const remember = this.#writerFor(host, url);
+      const onReady = (ready: DirectResponse | undefined): DirectResponse | undefined => {
+        if (ready?.status !== 200 || ready.body === undefined) return ready;
+        if (this.#requestedOnce.has(ready.digest))
+          remember(ready.digest, ready.headers, ready.body);
+        else this.#requestedOnce.add(ready.digest);
+        return ready;
+      };
+      return response instanceof Promise ? response.then(onReady) : onReady(response);
     } catch {
       // Fastify will hit the same error, and report it to the client.
       return undefined;
@@ -137,13 +141,14 @@ export class HotFiles implements FastResponses {
     digest: Digest,
   ): (body: Buffer) => void {
     const { url = "", rawHeaders } = request.raw;
-    const remember = this.#writerFor(host, url, digest);
+    const remember = this.#writerFor(host, url);
     return (body) => {
       // A proxy must check for a newer state on every request.
       if (host.fetchNode !== undefined || url.includes("?")) return;
       if (readPlainRequest(rawHeaders)?.isUnconditional !== true) return;
       const fields = Object.entries(reply.getHeaders());
       remember(
+        digest,
         fields.flatMap(([name, value]) => [name, String(value)]),
         body,
       );
@@ -154,11 +159,10 @@ export class HotFiles implements FastResponses {
   #writerFor(
     host: TreeHost,
     url: string,
-    digest: Digest,
-  ): (headers: string[], body: Buffer) => void {
-    const dependencies = { height: host.servedHeight, mirrors: host.healthyMirrors?.(), digest };
-    return (headers, body) => {
-      if (host === this.#host) this.#responses.set(url, { ...dependencies, headers, body });
+  ): (digest: Digest, headers: string[], body: Buffer) => void {
+    const dependencies = { height: host.servedHeight, mirrors: host.healthyMirrors?.() };
+    return (digest, headers, body) => {
+      if (host === this.#host) this.#responses.set(url, { ...dependencies, digest, headers, body });
     };
   }
 

@@ -6,7 +6,7 @@ export interface PlainRequest {
 }
 
 const conditions = ["range", "if-range", "if-modified-since", "if-none-match"] as const;
-const evaluatedFields = [...conditions, "host", "cache-control"] as const;
+const evaluatedFields = [...conditions, "host", "cache-control", "x-sendfile-type"] as const;
 
 /**
  * Request headers on which the response for a file does not depend, unless the client accepts JSON. Bound: eleven

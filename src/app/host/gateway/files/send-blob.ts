@@ -1,10 +1,12 @@
 import type { FastifyReply } from "fastify";
 import rangeParser from "range-parser";
 import { type Digest, limits, messageOf } from "../../../../core/base/index.ts";
-import { enterFlow, refuseFlow } from "../limits/large-responses.ts";
-import { type Flow, outflow } from "../limits/outflow.ts";
+import type { SizedBlob } from "../../../../io/ports/index.ts";
+import { isPaced } from "../limits/content-rate.ts";
 import { refuse } from "../refuse.ts";
-import { type Piece, streamResponse } from "./stream-response.ts";
+import { sentByProxy } from "../traffic/observer.ts";
+import { isProxySending, redirectHeaders, redirectStatus } from "./proxy-redirect.ts";
+import { sendFromUpstream, sendThroughBuffer } from "./stream-response.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 import { readerFor } from "./tree-host.ts";
 
@@ -68,9 +70,7 @@ export async function sendBlob(
   if (request.method === "HEAD") return reply.send();
   try {
     if (blob.size > limits.packedBlobBytesMax)
-      return await sendLarge(exchange, ({ stretchBytes, isAhead }) =>
-        readerFor(host, blob).lend(blob.digest, { start, end, stretchBytes, isAhead }),
-      );
+      return await sendLarge(exchange, blob, { start, end, height });
     const body = await readSmall({ blobs: readerFor(host, blob) }, blob.digest, { start, end });
     if (range === undefined) exchange.onBody?.(body);
     return reply.send(body);
@@ -93,26 +93,36 @@ export async function readSmall(
 }
 
 async function sendLarge(
-  exchange: TreeExchange & { readonly host: TreeHost },
-  openPieces: (flow: Flow) => AsyncGenerator<Uint8Array>,
+  { host, request, reply }: TreeExchange & { readonly host: TreeHost },
+  blob: SizedBlob,
+  {
+    start,
+    end,
+    height,
+  }: { readonly start: number; readonly end: number; readonly height: number | undefined },
 ): Promise<FastifyReply> {
-  const { request, reply } = exchange;
-  const flow = enterFlow(request, reply);
-  if (flow === undefined) return refuseFlow(reply);
-  try {
-    const pieces = openPieces(flow);
-    const next = (): Promise<Piece> => pieces.next();
-    // Only disk reads are queued. A slow upstream server would block the other responses.
-    const isFromDisk = exchange.host.fetchNode === undefined;
-    const queuedNext = isFromDisk ? (): Promise<Piece> => outflow.queueRead(next) : next;
-    return await streamResponse(
-      reply,
-      { next: queuedNext, close: () => pieces.return(undefined) },
-      flow,
+  if (host.fetchNode !== undefined)
+    return sendFromUpstream(request, reply, (options) =>
+      readerFor(host, blob).lend(blob.digest, { start, end, ...options }),
     );
-  } finally {
-    flow.release();
-  }
+  const { statusCode: status, raw } = reply;
+  const redirect =
+    isProxySending(host, request.headers) &&
+    !isPaced(reply) &&
+    (await redirectHeaders(host, request.headers, {
+      blob,
+      isCurrent: height === host.servedHeight,
+      status,
+      headers: Object.entries(reply.getHeaders()).flat().map(String),
+    }));
+  if (!redirect)
+    return sendThroughBuffer(request, reply, (room) =>
+      readerFor(host, blob).lend(blob.digest, { start, end, room }),
+    );
+  reply.hijack();
+  sentByProxy.set(raw, { status, bytes: end - start });
+  raw.writeHead(redirectStatus, redirect).end();
+  return reply;
 }
 
 /** Responds with 410 if `height` is no longer kept. Otherwise fetches the missing blob again and responds with 503. */
@@ -161,6 +171,6 @@ function refuseUnreadable(
   );
 }
 
-function asBuffer(bytes: Uint8Array): Buffer {
+export function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

@@ -1,20 +1,22 @@
 import type { OutgoingHttpHeaders } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { CodedError, limits } from "../../../../core/base/index.ts";
+import { withSpareBuffer } from "../../../../io/files/index.ts";
 import { pacedWriter } from "../limits/content-rate.ts";
 import { enterFlow, refuseFlow } from "../limits/large-responses.ts";
 import type { Flow } from "../limits/outflow.ts";
+import { outflow } from "../limits/outflow.ts";
 
-export type Piece = IteratorResult<Uint8Array>;
+type Piece = IteratorResult<Uint8Array>;
 
 /**
- * Streams borrowed buffers, and reads the next one while the kernel takes the current one. Throws if the first piece
+ * Streams borrowed buffers. With `isAhead`, it reads the next while the kernel takes the current one. Throws if the first piece
  * cannot be read. A later error closes the connection, so that the client does not mistake a part for the whole.
  */
-export async function streamResponse(
+async function streamResponse(
   reply: FastifyReply,
   { next, close }: { readonly next: () => Promise<Piece>; readonly close: () => Promise<unknown> },
-  flow: Pick<Flow, "isAhead" | "onProgress">,
+  flow: Pick<Flow, "onProgress"> & { readonly isAhead: boolean },
 ): Promise<FastifyReply> {
   const first = await next();
   reply.hijack();
@@ -47,18 +49,8 @@ export async function streamResponse(
   return reply;
 }
 
-/** Size of a buffer while few large responses are in progress: a whole part of a blob takes one read. */
-const bufferBytes = 8 * limits.blobChunkBytes;
-const spareMax = 4;
 /**
- * Buffers of finished responses, for reuse: allocating one per response would cause frequent full garbage collections.
- * The references are weak, so an idle host frees them. Bound: `spareMax` (4) buffers of 2 MiB, until the next full
- * garbage collection.
- */
-const spare: WeakRef<Buffer>[] = [];
-
-/**
- * Sends pieces that are read into one buffer, each once the kernel has the previous one. Throws like {@link
+ * Sends pieces that are read from the disk into one buffer, each once the kernel has the previous one. Throws like {@link
  * streamResponse}.
  */
 export async function sendThroughBuffer(
@@ -66,17 +58,29 @@ export async function sendThroughBuffer(
   reply: FastifyReply,
   readInto: (buffer: Buffer) => AsyncGenerator<Uint8Array>,
 ): Promise<FastifyReply> {
+  const flow = enterFlow(request, reply, "buffer");
+  if (flow === undefined) return refuseFlow(reply);
+  await withSpareBuffer(flow.bufferBytes, async (buffer) => {
+    const pieces = readInto(buffer);
+    const source = {
+      next: () => outflow.queueRead(() => pieces.next()),
+      close: () => pieces.return(undefined),
+    };
+    await streamResponse(reply, source, { ...flow, isAhead: false });
+  }).finally(flow.release);
+  return reply;
+}
+
+/** Sends pieces from another server. They are not queued, since a slow server would block the other responses. */
+export async function sendFromUpstream(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  open: (options: { readonly isAhead: boolean }) => AsyncGenerator<Uint8Array>,
+): Promise<FastifyReply> {
   const flow = enterFlow(request, reply);
   if (flow === undefined) return refuseFlow(reply);
-  const bytes = flow.stretchBytes || bufferBytes;
-  const buffer =
-    (bytes === bufferBytes ? spare.pop()?.deref() : undefined) ?? Buffer.allocUnsafe(bytes);
-  try {
-    const pieces = readInto(buffer);
-    const source = { next: () => pieces.next(), close: () => pieces.return(undefined) };
-    return await streamResponse(reply, source, { isAhead: false, onProgress: flow.onProgress });
-  } finally {
-    flow.release();
-    if (bytes === bufferBytes && spare.length < spareMax) spare.push(new WeakRef(buffer));
-  }
+  const isAhead = flow.bufferBytes >= limits.blobChunkBytes;
+  const pieces = open({ isAhead });
+  const source = { next: () => pieces.next(), close: () => pieces.return(undefined) };
+  return streamResponse(reply, source, { ...flow, isAhead }).finally(flow.release);
 }

@@ -33,7 +33,7 @@ export interface TreeHost {
   };
   /** Reads directory nodes that this host wrote or verified. Without it, all lookups go through `archive`. */
   readonly storedNodes?: NodeReader | undefined;
-  readonly blobs: Pick<BlobStore, "has" | "stream" | "lend" | "cold">;
+  readonly blobs: Pick<BlobStore, "has" | "stream" | "lend" | "cold" | "readNow" | "shared">;
   /** For a proxy, which verifies ranges by the chunk list in a leaf of `archive`. Trees can state different lists for one digest. */
   readonly readerFor?: (leaf: object) => Pick<BlobStore, "stream" | "lend">;
   readonly takedowns?: ServedTakedowns | undefined;

@@ -38,3 +38,8 @@ export function pacedWriter(
     for await (const slice of limiter.pace([piece])) await write(slice);
   };
 }
+
+/** Whether a limit applies to a response. */
+export function isPaced(reply: FastifyReply): boolean {
+  return limiters.has(reply);
+}

@@ -13,7 +13,7 @@ import { type Flow, outflow } from "./outflow.ts";
 export function enterFlow(
   request: FastifyRequest,
   { raw }: FastifyReply,
-  bufferedBytes = 0,
+  bufferedBytes: number | "buffer" = 0,
 ): Flow | undefined {
   // The response may be queued behind another one on its connection. Destroying only the response would free nothing.
   const flow = outflow.enter(request.ip, () => request.raw.socket.destroy(), bufferedBytes);

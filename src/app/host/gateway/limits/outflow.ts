@@ -2,21 +2,19 @@ import { limits } from "../../../../core/base/index.ts";
 import { Limiter } from "../../../shared/async/index.ts";
 import { originOf } from "./waiters.ts";
 
-/**
- * Thresholds on the slots in use. Up to `longReads`, the store picks the fastest read size; above it, each read is one
- * chunk. Above `readAhead`, nothing is read ahead of the client.
- */
-const thresholds = { longReads: 32, readAhead: 128 };
+/** The more slots are in use, the less a further response holds in memory. */
+const tiers = [
+  { slotsBelow: 32, bufferBytes: 4 * limits.blobChunkBytes },
+  { slotsBelow: 128, bufferBytes: limits.blobChunkBytes },
+];
+const leastBufferBytes = limits.blobChunkBytes / 4;
 const concurrentReads = 8;
 /** A response whose client has read nothing for this long is aborted when its slot is needed, milliseconds. */
 const stalledMs = 30_000;
 
 /** The slot of a large response, and how much the response may hold in memory. */
 export interface Flow {
-  /** Bytes of one read. 0 leaves the choice to the store. */
-  readonly stretchBytes: number;
-  /** Whether the next piece is read while one is sent. */
-  readonly isAhead: boolean;
+  readonly bufferBytes: number;
   /** Records that the client has read a piece. */
   onProgress(): void;
   release(): void;
@@ -49,9 +47,15 @@ export class Outflow {
   /**
    * Takes a slot for a response. Returns `undefined` if none is free and no response has stalled. `abort` is called to
    * end the response. A response that holds `bytes` in memory throughout takes one slot for each chunk of them.
+   * One that needs only its buffer may take a part of a slot.
    */
-  enter(ip: string, abort: () => void, bytes = 0): Flow | undefined {
-    const slots = Math.max(1, Math.ceil(bytes / limits.blobChunkBytes));
+  enter(ip: string, abort: () => void, bytes: number | "buffer" = 0): Flow | undefined {
+    const { bufferBytes = leastBufferBytes } =
+      tiers.find(({ slotsBelow }) => this.#slotsUsed < slotsBelow) ?? {};
+    const slots =
+      bytes === "buffer"
+        ? Math.min(1, bufferBytes / limits.blobChunkBytes)
+        : Math.max(1, Math.ceil(bytes / limits.blobChunkBytes));
     while (this.#slotsUsed + slots > this.#slotsMax) if (!this.#abortStalled()) return undefined;
     const origin = originOf(ip);
     const responses = this.#byOrigin.get(origin) ?? new Set();
@@ -60,8 +64,7 @@ export class Outflow {
     responses.add(response);
     this.#slotsUsed += slots;
     return {
-      stretchBytes: this.#slotsUsed <= thresholds.longReads ? 0 : limits.blobChunkBytes,
-      isAhead: this.#slotsUsed <= thresholds.readAhead,
+      bufferBytes,
       onProgress: () => {
         response.lastProgressMs = this.#now();
       },

@@ -19,6 +19,12 @@ export interface TrafficObserver {
 /** For the fast path, which has no response objects. Bound: one per server; dropped with it. */
 export const observers = new WeakMap<Server, TrafficObserver>();
 
+/** What a proxy sends in place of a response. Bound: one per such response; dropped with it. */
+export const sentByProxy = new WeakMap<
+  ServerResponse,
+  { readonly status: number; readonly bytes: number }
+>();
+
 /** The status by which nginx records that the client left before the response began. */
 export const clientClosed = 499;
 
@@ -36,8 +42,10 @@ export function observedResponses({ count, log }: TrafficObserver): typeof Serve
       const [{ url = "", method }] = args;
       const logged = log && describeRequest(args[0]);
       this.once("close", () => {
-        const status = this.headersSent ? this.statusCode : clientClosed;
-        const bytes = method === "HEAD" ? 0 : this.#bytes;
+        const { status, bytes } = sentByProxy.get(this) ?? {
+          status: this.headersSent ? this.statusCode : clientClosed,
+          bytes: method === "HEAD" ? 0 : this.#bytes,
+        };
         count?.(url, status, bytes);
         if (logged !== undefined) log?.(logged, status, bytes);
       });
