@@ -1,13 +1,17 @@
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
+import { mkdirSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { printStderr } from "../../src/cli/lib/output.ts";
 import { endChild, endsWithUs } from "../../test/support/children.ts";
 import { startNet, until } from "../../test/support/hosts/net.ts";
 import { needTools } from "../../test/support/tools.ts";
 import { rounded } from "../archive/archive.ts";
+import { startFloor } from "../archive/cold-files.ts";
+import { runMetered } from "../archive/meter.ts";
 import { RsyncMirrors } from "../rsync.ts";
 import { generate, packagesOf } from "./packages.ts";
 import { type BytesRow, measure, type Rig, smalti, tree } from "./rig.ts";
@@ -83,6 +87,31 @@ async function measureRsync(rig: Rig): Promise<number> {
   return seconds;
 }
 
+/** A new reader must do the second of these tasks, and a publish both in turn. */
+async function measureFloor(rig: Rig, rsyncS: number): Promise<void> {
+  const program = fileURLToPath(new URL("./bare-copy.js", import.meta.url));
+  const [bytes, from, to] = [
+    `${rig.gigabytes * 1e9}`,
+    join(rig.root, tree),
+    join(rig.net.directory, "copy"),
+  ];
+  const run = (role: string, ...args: readonly string[]) =>
+    runMetered(role, [process.execPath, program, role, bytes, ...args]);
+  const hash = async (): Promise<undefined> =>
+    void (await Promise.all([run("hash", from, "0"), run("hash", from, "1")]));
+  await measure(rig, "bare Node hashes, without its CPU time", hash, rsyncS);
+  const sender = await startFloor("send", program, "send", bytes, from);
+  mkdirSync(to);
+  await measure(
+    rig,
+    "bare Node copies",
+    () => run("receive", to, new URL(sender.url).port),
+    rsyncS,
+  );
+  await sender.stop?.();
+  remove(rig, "copy");
+}
+
 /** Returns the function that frees the memory. */
 async function occupyMemory(bytes: number): Promise<() => Promise<void>> {
   const code = `const held = Array.from({ length: ${bytes / 1e8} }, () => Buffer.alloc(1e8, 1));
@@ -95,7 +124,7 @@ async function occupyMemory(bytes: number): Promise<() => Promise<void>> {
 
 /** Copies and serves an archive with the sizes of real packages, beside rsync and nginx. */
 export async function benchBytes(options: BytesOptions): Promise<readonly BytesRow[]> {
-  const all = ["serve", ...Object.keys(scenarios)];
+  const all = ["floor", "serve", ...Object.keys(scenarios)];
   const { gigabytes, memoryGB, isSmall, names = all } = options;
   if (!names.every((name) => all.includes(name)))
     throw new Error(`the scenarios are ${all.join(", ")}`);
@@ -117,6 +146,7 @@ export async function benchBytes(options: BytesOptions): Promise<readonly BytesR
     generate(join(root, tree), rig.packages);
     execFileSync("sync", ["-f", root]);
     const rsyncS = await measureRsync(rig);
+    if (names.includes("floor")) await measureFloor(rig, rsyncS);
     await measure(rig, "publish", () => smalti(rig, "publish", join(root, tree), tree), rsyncS);
     await startReader(rig, "a new reader", rsyncS);
     if (names.includes("serve")) await measureServing(rig);

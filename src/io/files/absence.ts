@@ -1,3 +1,4 @@
+import { lstatSync, type Stats } from "node:fs";
 import { rm } from "node:fs/promises";
 import { basename, dirname } from "node:path";
 import { hasCode } from "../../core/base/index.ts";
@@ -42,4 +43,12 @@ export async function listIfPresent(
 /** Removes a file or a directory with its content, unless it is absent by {@link unlessAbsent}. */
 export async function removeIfPresent(path: string): Promise<void> {
   await unlessAbsent(path, () => rm(path, { recursive: true }));
+}
+
+/**
+ * Like `lstat`, for a name that is usually absent from a directory in use. It blocks, since the thread pool and the
+ * error would cost twenty times as much.
+ */
+export function probeFile(path: string): Stats | undefined {
+  return lstatSync(path, { throwIfNoEntry: false });
 }

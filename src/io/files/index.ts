@@ -5,7 +5,13 @@
  * directory (`identity-lock.ts`, `directory-lock.ts`). `node-file.ts` syncs small writes on the main thread while the disk is fast.
  */
 
-export { ignoreAbsent, listIfPresent, removeIfPresent, unlessAbsent } from "./absence.ts";
+export {
+  ignoreAbsent,
+  listIfPresent,
+  probeFile,
+  removeIfPresent,
+  unlessAbsent,
+} from "./absence.ts";
 export { lockDirectory, lockOpenFile } from "./directory-lock.ts";
 export { diskSpace, isOutOfSpace } from "./disk-space.ts";
 export { nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";

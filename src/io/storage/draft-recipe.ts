@@ -1,7 +1,7 @@
 import { link, open, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { Digest } from "../../core/base/index.ts";
-import { syncDirectory, writeFully } from "../files/index.ts";
+import { probeFile, syncDirectory, writeFully } from "../files/index.ts";
 import {
   BlobError,
   type Extent,
@@ -143,5 +143,5 @@ export class DraftRecipe {
 /** Removes the files of a recipe, if there is one. Its base stays as long as it has another hard link. */
 export async function removeRecipe(path: string): Promise<void> {
   const { recipe, base } = recipeFiles(path);
-  for (const file of [recipe, base]) await rm(file, { force: true });
+  for (const file of [recipe, base]) if (probeFile(file)) await rm(file, { force: true });
 }

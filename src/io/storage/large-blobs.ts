@@ -1,4 +1,4 @@
-import { constants } from "node:fs";
+import { constants, fstatSync } from "node:fs";
 import { type FileHandle, mkdir, open, rename, rm, stat } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { LRUCache } from "lru-cache";
@@ -150,7 +150,7 @@ export class LargeBlobs {
   /** Reserves what a partial file lacks. One that cannot be completed is removed, to make room for others. */
   async #withRoom<T>(blob: PartialBlob, write: (meter: Meter) => Promise<T>): Promise<T> {
     try {
-      const lacking = Math.max(0, blob.size - (await this.partials.allocatedBytes(blob)));
+      const lacking = Math.max(0, blob.size - this.partials.allocatedBytes(blob));
       // A file system may compress, or allocate later.
       const bytes = Math.min(lacking, blob.size - blob.offset);
       const need = { bytes, hasPriority: this.budget.hasPriority(blob.digest) };
@@ -310,17 +310,18 @@ export class LargeBlobs {
     try {
       // An earlier transfer may have declared a larger size. Bytes beyond this size would be hashed, and then
       // truncated.
-      const storedBytes = Math.min(size, (await handle.stat()).size);
+      const { size: fileBytes } = fstatSync(handle.fd);
+      const storedBytes = Math.min(size, fileBytes);
       if (offset > storedBytes) {
         const message = `only ${storedBytes} bytes of blob ${digest} are stored, so the transfer cannot resume at byte ${offset}`;
         throw new BlobError("BLOB_MISSING", digest, message);
       }
       const sums = await hashPrefix(handle, offset);
-      const end = await withSpareBuffer(ioBytes, (buffer) =>
+      const end = await withSpareBuffer(2 * ioBytes, (buffer) =>
         writeReceived(handle, { blob, sums, buffer }, content),
       );
       if (end < size) return false;
-      await handle.truncate(size);
+      if (fileBytes > size) await handle.truncate(size);
       const commit = (): Promise<void> => this.#commitFile(blob, handle);
       await this.#complete(blob, { sums, index, commit, discard: () => rm(path, { force: true }) });
       return true;

@@ -1,7 +1,7 @@
 import { opendirSync } from "node:fs";
 import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { syncDirectory, unlessAbsent } from "../files/index.ts";
+import { probeFile, syncDirectory, unlessAbsent } from "../files/index.ts";
 
 /** The name of a file of a large blob: its digest, and the extension of a checksum file or a recipe (delta). */
 const fileName = /^[0-9a-f]{64}(\.[a-z.]+)?$/;
@@ -34,8 +34,9 @@ export class LargeDirectory {
   /** Creates the shard of a file durably, unless it exists. */
   async prepare(name: string): Promise<void> {
     const shard = dirname(this.path(name));
-    const created = await mkdir(shard, { recursive: true, mode: 0o700 });
-    if (created === undefined && this.#durable.has(shard)) return;
+    if (this.#durable.has(shard) && probeFile(shard)) return;
+    this.#durable.delete(shard);
+    await mkdir(shard, { recursive: true, mode: 0o700 });
     await syncDirectory(this.#root);
     this.#durable.add(shard);
   }

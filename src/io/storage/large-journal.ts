@@ -1,7 +1,7 @@
-import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm, unlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { bigEndian, type Digest, isDigest, readBigEndian } from "../../core/base/index.ts";
-import { replaceFile, syncDirectory } from "../files/index.ts";
+import { ignoreAbsent, replaceFile, syncDirectory } from "../files/index.ts";
 import type { StateStore } from "../ports/index.ts";
 import { ignoreDataLoss } from "./large-files.ts";
 
@@ -22,6 +22,8 @@ export class LargeJournal {
   readonly #state: StateStore;
   /** Entries whose blobs are in the index. Bound: `finishedMax`, and those that finish during one trim. */
   #finished = new Set<Digest>();
+  #nextSync: Promise<void> | undefined;
+  #lastSync: Promise<void> = Promise.resolve();
   #trimming: { readonly digests: ReadonlySet<Digest>; readonly done: Promise<void> } | undefined;
 
   /** `directory` is that of the blob store. */
@@ -73,7 +75,17 @@ export class LargeJournal {
     this.#finished.delete(digest);
     if (this.#trimming?.digests.has(digest) === true) await this.#trimming.done;
     await writeFile(join(this.#directory, digest), "", { mode: 0o600 });
-    await syncDirectory(this.#directory);
+    await this.#sync();
+  }
+
+  /** The entries that appear during one sync share the next. */
+  #sync(): Promise<void> {
+    this.#nextSync ??= this.#lastSync.then(() => {
+      this.#nextSync = undefined;
+      return syncDirectory(this.#directory);
+    });
+    this.#lastSync = this.#nextSync.catch(() => undefined);
+    return this.#nextSync;
   }
 
   /** Reports that the index has the blob of an entry. */
@@ -101,7 +113,7 @@ export class LargeJournal {
     this.#state.write([[generationKey, bigEndian(generation, 6)]]);
     await this.#state.flushed();
     await replaceFile(this.#generationFile, `${generation}\n`);
-    for (const digest of digests) await rm(join(this.#directory, digest), { force: true });
+    for (const digest of digests) await unlink(join(this.#directory, digest)).catch(ignoreAbsent);
   }
 
   /** Removes the finished entries. */

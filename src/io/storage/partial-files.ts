@@ -1,7 +1,7 @@
 import { readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { BoundedMap, type Digest, isDigest } from "../../core/base/index.ts";
-import { ignoreAbsent } from "../files/index.ts";
+import { ignoreAbsent, probeFile } from "../files/index.ts";
 import type { Disposables } from "./disk-budget.ts";
 import { Uploads } from "./uploads.ts";
 
@@ -42,12 +42,12 @@ export class PartialFiles implements Disposables {
   }
 
   async size(blob: ClientBlob): Promise<number> {
-    return (await stat(this.path(blob)).catch(ignoreAbsent))?.size ?? 0;
+    return probeFile(this.path(blob))?.size ?? 0;
   }
 
   /** The bytes that a file takes on the disk. One that is written in parts has holes. */
-  async allocatedBytes(blob: ClientBlob): Promise<number> {
-    return 512 * ((await stat(this.path(blob)).catch(ignoreAbsent))?.blocks ?? 0);
+  allocatedBytes(blob: ClientBlob): number {
+    return 512 * (probeFile(this.path(blob))?.blocks ?? 0);
   }
 
   onPart(blob: ClientBlob): void {
@@ -57,7 +57,7 @@ export class PartialFiles implements Disposables {
   /** Removes a client's file, unless it is being uploaded. */
   async remove(blob: ClientBlob): Promise<void> {
     const path = this.path(blob);
-    if (!this.uploads.has(path)) await rm(path, { force: true });
+    if (!this.uploads.has(path) && probeFile(path)) await rm(path, { force: true });
   }
 
   /** Removes the files that were abandoned, or whose blob needs none. Returns the bytes freed. */

@@ -7,6 +7,41 @@ import type { BlobHasher } from "./checksums.ts";
 /** On a slow link, a block is written after this many milliseconds, full or not: others read the file as it grows. */
 const bufferedMsMax = 200;
 
+/** The disk starts on a file after this many bytes. It would otherwise idle, and then delay all other syncs. */
+const writebackBytes = 16 * 1024 * 1024;
+
+/** Writes blocks in the background, one at a time. A later call throws their errors. */
+class BlockWriter {
+  readonly #handle: FileHandle;
+  #writing: Promise<unknown> | undefined;
+  #syncing: Promise<void> | undefined;
+  #unsyncedBytes = 0;
+
+  constructor(handle: FileHandle) {
+    this.#handle = handle;
+  }
+
+  /** Resolves once the previous block is written. */
+  async begin(block: Buffer, position: number): Promise<void> {
+    await this.#writing;
+    this.#writing = writeFully(this.#handle, [block], position);
+    this.#writing.catch(() => undefined);
+    this.#unsyncedBytes += block.length;
+    if (this.#unsyncedBytes < writebackBytes || this.#syncing !== undefined) return;
+    this.#unsyncedBytes = 0;
+    // A failed sync stays, since the kernel reports an error only once.
+    this.#syncing = this.#handle.datasync().then(() => {
+      this.#syncing = undefined;
+    });
+    this.#syncing.catch(() => undefined);
+  }
+
+  async settle(): Promise<void> {
+    await this.#writing;
+    await this.#syncing;
+  }
+}
+
 /**
  * Writes the content in large blocks. Returns the offset of its end. If the source fails, it still writes what arrived.
  */
@@ -20,15 +55,20 @@ export async function writeReceived(
   content: AsyncIterable<Uint8Array>,
 ): Promise<number> {
   const { digest, size, offset } = target.blob;
-  const buffer = target.buffer.subarray(0, Math.max(0, size - offset));
+  // One half is filled while the other is written.
+  const half = target.buffer.length / 2;
+  let [buffer, other] = [target.buffer.subarray(0, half), target.buffer.subarray(half)];
+  const writer = new BlockWriter(handle);
   let position = offset;
   let buffered = 0;
   let flushedMs = performance.now();
   const flush = async (): Promise<void> => {
     const block = buffer.subarray(0, buffered);
     [buffered, flushedMs] = [0, performance.now()];
+    if (block.length === 0) return;
     target.sums.update(block);
-    await writeFully(handle, [block], position - block.length);
+    await writer.begin(block, position - block.length);
+    [buffer, other] = [other, buffer];
   };
   try {
     for await (const piece of tagSourceErrors(content)) {
@@ -51,6 +91,7 @@ export async function writeReceived(
   } finally {
     // The received bytes are written after a failure too, so that the next attempt can resume there.
     await flush();
+    await writer.settle();
   }
   return position;
 }

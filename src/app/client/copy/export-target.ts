@@ -144,6 +144,7 @@ function fileSink(
 ): Parameters<MirrorClient["large"]>[1] {
   let offset = 0;
   return {
+    isBorrowing: true,
     offset: async () => {
       offset = (await handle.stat()).size;
       return offset;

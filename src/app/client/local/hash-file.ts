@@ -1,6 +1,8 @@
 import { createHash } from "node:crypto";
+import { closeSync, openSync, readSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { type Digest, limits } from "../../../core/base/index.ts";
+import { withSpareBuffer } from "../../../io/files/index.ts";
 import { ChunkSums } from "../../shared/chunk-sums/index.ts";
 
 const chunkBytes = limits.blobChunkBytes;
@@ -19,12 +21,34 @@ export async function hashFile(file: string): Promise<HashedFile> {
   const hash = createHash("sha256");
   const sums = new ChunkSums();
   let size = 0;
-  for await (const piece of readPieces(file, Buffer.allocUnsafe(4 * chunkBytes))) {
-    hash.update(piece);
-    sums.update(piece);
-    size += piece.length;
-  }
+  await withSpareBuffer(4 * chunkBytes, async (buffer) => {
+    for await (const piece of readPieces(file, buffer)) {
+      hash.update(piece);
+      sums.update(piece);
+      size += piece.length;
+    }
+  });
   return { digest: hash.digest("hex") as Digest, size, sums: sums.list() };
+}
+
+let threadBuffer: Buffer | undefined;
+
+/** Like {@link hashFile}, for a thread that has nothing else to do. */
+export function hashFileSync(file: string): HashedFile {
+  threadBuffer ??= Buffer.allocUnsafeSlow(chunkBytes);
+  const [hash, sums, fd] = [createHash("sha256"), new ChunkSums(), openSync(file, "r")];
+  try {
+    for (let size = 0; ; ) {
+      const piece = threadBuffer.subarray(0, readSync(fd, threadBuffer));
+      if (piece.length === 0)
+        return { digest: hash.digest("hex") as Digest, size, sums: sums.list() };
+      hash.update(piece);
+      sums.update(piece);
+      size += piece.length;
+    }
+  } finally {
+    closeSync(fd);
+  }
 }
 
 /** Returns the SHA-256 of each chunk of these bytes. */

@@ -15,7 +15,7 @@ export class HashPool {
   readonly #stop = new AbortController();
 
   async hash(file: string, bytes: number): Promise<HashedFile> {
-    if (bytes < threadedBytesMin) return hashFile(file);
+    if (bytes < threadedBytesMin && this.#largeFileCount < 2) return hashFile(file);
     this.#largeFileCount++;
     // A scan submits its next files in the same iteration of the event loop.
     await setImmediate();
@@ -23,12 +23,12 @@ export class HashPool {
     const isOnlyLargeFile = this.#largeFileCount === 1;
     this.#pool ??= openPool();
     const pool = await this.#pool;
-    const run = async <T>(name: "hashFile" | "hashChunks", input: unknown): Promise<T> => {
+    const run = async <T>(name: "hashFileSync" | "hashChunks", input: unknown): Promise<T> => {
       this.#stop.signal.throwIfAborted();
       return pool.run(input, { name });
     };
     if (isOnlyLargeFile) return hashFileOnTwoCores(file, (piece) => run("hashChunks", piece));
-    return run<HashedFile>("hashFile", file).catch(async (error: unknown) => {
+    return run<HashedFile>("hashFileSync", file).catch(async (error: unknown) => {
       // An error from a thread has no code. If the file is missing or unreadable, this call throws one that has.
       await access(file, constants.R_OK);
       throw error;
@@ -52,6 +52,8 @@ async function openPool(): Promise<Tinypool> {
     // A thread does not start with some flags of its process, such as `--input-type`.
     execArgv: [],
     minThreads: 1,
+    // By default a thread ends whenever it has no file, and the next one loads its code again.
+    idleTimeout: 60_000,
     maxThreads: availableParallelism(),
   });
 }

@@ -105,8 +105,8 @@ export async function* readRange(
   path: string,
   { start, end }: { readonly start: number; readonly end: number },
   report: (bytes: number) => void,
+  buffer: Buffer = Buffer.allocUnsafe(Math.min(end - start, 4 * limits.blobChunkBytes)),
 ): AsyncGenerator<Uint8Array> {
-  const buffer = Buffer.allocUnsafe(Math.min(end - start, 4 * limits.blobChunkBytes));
   const file = await open(path);
   try {
     for (let offset = start; offset < end; ) {

@@ -1,6 +1,6 @@
 import { closeSync, openSync, readSync } from "node:fs";
 import { limits } from "../../../core/base/index.ts";
-import { type BlobItem, itemHeaderBytes, writeItemHeader } from "../../shared/http/index.ts";
+import { type BlobItem, writeItemHeader } from "../../shared/http/index.ts";
 import { fileChangedError } from "../local/index.ts";
 import { readRange } from "./delta-upload.ts";
 
@@ -20,7 +20,7 @@ export async function* encodeItems(
   items: readonly LocalItem[],
   report: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
-  const buffer = Buffer.allocUnsafe(2 * pieceBytes + itemHeaderBytes);
+  const buffer = Buffer.allocUnsafe(4 * pieceBytes);
   let end = 0;
   let contentBytes = 0;
   for (const [i, item] of items.entries()) {
@@ -35,16 +35,17 @@ export async function* encodeItems(
     yield buffer.subarray(0, end);
     report(contentBytes);
     [end, contentBytes] = [0, 0];
-    if (!isSmall) yield* readLarge(item, report);
+    if (!isSmall) yield* readLarge(item, buffer, report);
   }
 }
 
 async function* readLarge(
   { file, start, size }: LocalItem,
+  buffer: Buffer,
   report: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
   let offset = start;
-  for await (const piece of readRange(file, { start, end: size }, () => undefined)) {
+  for await (const piece of readRange(file, { start, end: size }, () => undefined, buffer)) {
     offset += piece.length;
     // The idle timeout of a request and the progress see only whole writes, so a slow link needs small ones.
     for (let at = 0; at < piece.length; at += pieceBytes) {

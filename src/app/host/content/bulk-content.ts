@@ -3,6 +3,7 @@ import { type Digest, limits } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
 import type { BulkItem, SsrfGuard } from "../../shared/http/index.ts";
+import { freeBuffer } from "../../shared/http/index.ts";
 import { downloadMany, type SourceRanking } from "../../shared/transfer/index.ts";
 import { checkSize, isLocalFault, type SourceTimeouts } from "./fetch-options.ts";
 
@@ -145,6 +146,7 @@ export class BulkContent {
       // Its own partial file leaves a resumable transfer of the same blob intact.
       const blob = { digest, size: bytes.length, offset: 0, by: "bulk" };
       if (await blobs.putLarge(blob, Readable.from([bytes]))) onStored(item);
+      freeBuffer(bytes);
     });
   }
 }

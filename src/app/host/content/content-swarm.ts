@@ -19,8 +19,8 @@ import { TakenPieces } from "./taken-pieces.ts";
 
 /** Bytes requested from one source in one round. */
 const bytesPerSource = 16 * 1024 * 1024;
-/** Rounds in progress at once while the sources offer full shares. One fills the link while the other starts or ends. */
-const overlappingRounds = 2;
+/** Rounds in progress at once while the sources offer full shares. One fills the link while the other starts or ends. Rounds of whole blobs differ more in length, and wait for the disk. */
+const overlappingRounds = { usual: 2, joined: 5 };
 /** Parts requested from one source at a time, on a fast link. */
 const concurrentParts = 2;
 /** Interval at which a round that waits for room on the link checks again, milliseconds. */
@@ -177,7 +177,8 @@ export class ContentSwarm {
     );
     const holders = await offers;
     const isPlentiful = holders.length > 0 && holders.every(({ isFull }) => isFull);
-    while (rounds.size >= (isPlentiful ? overlappingRounds : 1)) await Promise.race(rounds);
+    const kind = run.pieces.some(({ joined }) => joined) ? "joined" : "usual";
+    while (rounds.size >= (isPlentiful ? overlappingRounds[kind] : 1)) await Promise.race(rounds);
   }
 
   /** Fetches from all sources of a round. */

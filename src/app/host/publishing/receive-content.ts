@@ -1,14 +1,15 @@
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import type { BlobStore, PartialBlob } from "../../../io/ports/index.ts";
 import type { BlobItem, BlobStreamReader } from "../../shared/http/index.ts";
+import { freeBuffer } from "../../shared/http/index.ts";
 import type { Arrivals } from "./arrivals.ts";
 
 /** Small blobs are stored together once they have this many bytes, or have waited for this many milliseconds. */
 const batchMax = { bytes: 4 * 1024 * 1024, ms: 100 };
 /** A blob up to this size is read into memory, so that the next one can arrive while it is written. */
 const bufferedBytesMax = 4 * limits.blobChunkBytes;
-/** Received bytes that are not durable yet, and the number of writes that they belong to. */
-const unsyncedMax = { bytes: 8 * 1024 * 1024, writes: 16 };
+/** Bytes that wait in memory until they are durable, and the number of writes in progress. */
+const unsyncedMax = { bytes: 8 * 1024 * 1024, writes: 32 };
 
 /** Where the items of a blob stream go. */
 export interface ContentSink {
@@ -52,8 +53,8 @@ class Receiver {
   #batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
   #batchBytes = 0;
   #batchStartMs = 0;
-  /** Writes in progress, oldest first. They never reject. Bound: `unsyncedMax`. */
-  readonly #writes: { readonly done: Promise<void>; readonly bytes: number }[] = [];
+  /** Writes in progress. They never reject. Bound: `unsyncedMax`. */
+  readonly #writes = new Set<Promise<void>>();
   #unsyncedBytes = 0;
   #failure: { readonly error: unknown } | undefined;
   #items = 0;
@@ -75,14 +76,14 @@ class Receiver {
     else if (isSmall) await this.#receiveSmall(item);
     else if (size <= bufferedBytesMax) await this.#receiveBuffered(item);
     else await this.#receiveLarge(item);
-    while (this.#unsyncedBytes > unsyncedMax.bytes || this.#writes.length > unsyncedMax.writes)
-      await this.#awaitOldest();
+    while (this.#unsyncedBytes > unsyncedMax.bytes || this.#writes.size > unsyncedMax.writes)
+      await Promise.race(this.#writes);
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
   async finish(): Promise<void> {
     this.#storeBatch();
-    while (this.#writes.length > 0) await this.#awaitOldest();
+    await Promise.all(this.#writes);
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
@@ -120,6 +121,7 @@ class Receiver {
     this.#sink.onBytes?.(bytes.length);
     const store = async (): Promise<void> => {
       await this.#put(item, once(bytes));
+      freeBuffer(bytes);
       this.#sink.arrivals?.add(item);
     };
     this.#track(store(), bytes.length);
@@ -145,7 +147,7 @@ class Receiver {
         resolve();
       }
       const storing = this.#put(item, content()).finally(() => arrivals?.notify());
-      this.#track(storing, bufferedBytesMax);
+      this.#track(storing, 0);
       storing.then(resolve, reject);
     });
     // Another transfer completed the blob first.
@@ -165,17 +167,16 @@ class Receiver {
   }
 
   #track(write: Promise<void>, bytes: number): void {
-    const done = write.catch((error: unknown) => {
-      this.#failure ??= { error };
-    });
-    this.#writes.push({ done, bytes });
+    const done = write
+      .catch((error: unknown) => {
+        this.#failure ??= { error };
+      })
+      .finally(() => {
+        this.#writes.delete(done);
+        this.#unsyncedBytes -= bytes;
+      });
+    this.#writes.add(done);
     this.#unsyncedBytes += bytes;
-  }
-
-  async #awaitOldest(): Promise<void> {
-    const oldest = this.#writes.shift();
-    await oldest?.done;
-    this.#unsyncedBytes -= oldest?.bytes ?? 0;
   }
 }
 

@@ -1,4 +1,5 @@
 import type { IncomingMessage } from "node:http";
+import { finished } from "node:stream";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 
 /** Smaller pieces may belong to Node's buffer pool, and are not worth freeing. */
@@ -24,5 +25,34 @@ export async function* borrowPieces(body: IncomingMessage): AsyncGenerator<Uint8
   for await (const piece of body) {
     yield piece;
     freeBuffer(piece);
+  }
+}
+
+/** Iterates over a body as its pieces arrived. Node's iterator joins those that wait, and leaves them as garbage. */
+export async function* unjoinedPieces(body: IncomingMessage): AsyncGenerator<Buffer, undefined> {
+  const waiting: Buffer[] = [];
+  let end: { readonly error: unknown } | undefined;
+  let wake = (): void => undefined;
+  body.on("data", (piece: Buffer) => {
+    if (waiting.push(piece) > 1) body.pause();
+    wake();
+  });
+  finished(body, (error) => {
+    end = { error };
+    wake();
+  });
+  try {
+    while (end === undefined || waiting.length > 0) {
+      const piece = waiting.shift();
+      if (piece !== undefined) yield piece;
+      else
+        await new Promise<void>((resolve) => {
+          wake = resolve;
+          body.resume();
+        });
+    }
+    if (end.error) throw end.error;
+  } finally {
+    body.destroy();
   }
 }

@@ -1,7 +1,9 @@
 import { CodedError, type Digest, hasCode, limits, PieceList } from "../../../core/base/index.ts";
 import { setTransferTimeout } from "./bandwidth.ts";
+import { borrowPieces } from "./borrowed-buffers.ts";
 import { exchange, type HttpResponse } from "./exchange.ts";
 import { enforceMinimumRate, type MinimumRate } from "./minimum-rate.ts";
+import { splitRecords } from "./split-records.ts";
 
 /** A server responded with an error, or with something other than what was requested. */
 export class ServerError extends CodedError {
@@ -269,39 +271,6 @@ export interface BulkItem {
   readonly bytes: Buffer;
 }
 
-/** Splits a byte stream into records: a header of fixed size, then `lengthOf(header)` bytes. */
-async function* splitRecords(
-  body: AsyncIterable<Uint8Array>,
-  format: {
-    readonly headBytes: number;
-    readonly max: number;
-    readonly lengthOf: (head: Buffer) => number;
-  },
-): AsyncGenerator<{ readonly head: Buffer; readonly bytes: Buffer }> {
-  let pending: Buffer[] = [];
-  let length = 0;
-  let needed = format.headBytes;
-  for await (const piece of body) {
-    pending.push(Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength));
-    length += piece.length;
-    if (length < needed) continue;
-    let buffer = Buffer.concat(pending);
-    for (needed = format.headBytes; buffer.length >= needed; needed = format.headBytes) {
-      const head = buffer.subarray(0, format.headBytes);
-      const size = format.lengthOf(head);
-      if (size > format.max)
-        throw new CodedError("MALFORMED", `a record of ${size} bytes, more than ${format.max}`);
-      needed += size;
-      if (buffer.length < needed) break;
-      yield { head, bytes: buffer.subarray(format.headBytes, needed) };
-      buffer = buffer.subarray(needed);
-    }
-    pending = [buffer];
-    length = buffer.length;
-  }
-  if (length > 0) throw new CodedError("MALFORMED", "the body ended inside a record");
-}
-
 /** Splits a bulk body into items. Throws if it is malformed, or if an item is longer than `itemMax`. */
 export async function* readBulk(
   body: AsyncIterable<Uint8Array>,
@@ -383,7 +352,7 @@ export async function* requestBulk(
       signal: stop.signal,
     });
     yield* requestedOnly(
-      readBulk(withMinimumRate(body, options), itemBytesMax),
+      readBulk(withMinimumRate(borrowPieces(body), options), itemBytesMax),
       url,
       digests,
       extra?.bytesMax ?? 0,

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from "node:http";
 import { createConnection, type Socket, type TcpNetConnectOpts } from "node:net";
+import { unjoinedPieces } from "./borrowed-buffers.ts";
 
 /**
  * The size of one read from a connection, bytes. Node reads up to 32 times before it does other work, and headers and
@@ -39,6 +40,8 @@ export function connectWithSharedBuffer(options: TcpNetConnectOpts): Socket {
 export function readInBulk(response: IncomingMessage): void {
   const { "content-length": length, "transfer-encoding": coding } = response.headers;
   if (coding !== undefined || length === undefined) return;
+  if (Number(length) > readBytes.bulk)
+    response[Symbol.asyncIterator] = () => unjoinedPieces(response);
   // The read that returned the headers may have included a part of the body.
   bodyEnds.set(response.socket, response.socket.bytesRead - readBytes.usual + Number(length));
 }

@@ -5,6 +5,8 @@ import { hostSource, type Source } from "./source.ts";
 
 /** Destination of a large blob. */
 export interface BlobSink {
+  /** If true, a piece may be freed once `write` has resolved. */
+  readonly isBorrowing?: boolean;
   /** Returns the number of bytes already written. */
   offset(): Promise<number>;
   /** Returns a SHA-256 state over those bytes. */
@@ -37,7 +39,11 @@ export async function downloadRemainder(
   let offset = await sink.offset();
   if (offset >= blob.size) return undefined;
   const limits = { timeoutMs: defaultTimeoutMs, minimumRate: pace };
-  const response = await source.range(blob, { start: offset, end: blob.size }, limits);
+  const response = await source.range(
+    blob,
+    { start: offset, end: blob.size, isBorrowed: sink.isBorrowing === true },
+    limits,
+  );
   try {
     if (response.start !== offset) return "ignored the Range header";
     for await (const piece of response.pieces) {

@@ -20,7 +20,7 @@ export interface Source {
   ): Promise<Uint8Array>;
   range(
     blob: { readonly digest: Digest; readonly size: number },
-    range: { readonly start: number; readonly end: number },
+    range: { readonly start: number; readonly end: number; readonly isBorrowed?: boolean },
     options: TransferLimits,
   ): ReturnType<typeof downloadRange>;
   /** Call it after a range had wrong bytes. Throws MIRROR_LATE if they may be another version of the file. */
