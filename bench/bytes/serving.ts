@@ -41,8 +41,8 @@ async function load({ url, pids }: Setup, script: string, seconds: number) {
   const { stdout } = await runTool("wrk", ["-t1", "-c16", `-d${seconds}s`, "-s", script, url]);
   const gigabytes = Number(/^bytes\s+(\d+)/m.exec(stdout)?.[1]) / 1e9;
   if (!(gigabytes > 0) || /Non-2xx/.test(stdout)) throw new Error(`${url} failed:\n${stdout}`);
-  const cpuS = pids.reduce((sum, pid, i) => sum + ranS(pid) - (before[i] ?? 0), 0);
-  return { cpuSPerGB: cpuS / gigabytes, gbitS: (8 * gigabytes) / seconds };
+  const [own = 0, proxy = 0] = pids.map((pid, i) => (ranS(pid) - (before[i] ?? 0)) / gigabytes);
+  return { cpuSPerGB: own + proxy, proxy, gbitS: (8 * gigabytes) / seconds };
 }
 
 /** The servers take turns. The first round only warms them up. */
@@ -60,7 +60,7 @@ function done(summary) print("bytes", summary.bytes) end\n`,
   const runs: (Awaited<ReturnType<typeof load>> & Setup)[] = [];
   for (let round = 0; round < rounds; round++)
     for (const setup of setups) runs.push({ ...setup, ...(await load(setup, script, wallS)) });
-  const figure = (name: string, column: "cpuSPerGB" | "gbitS" = "cpuSPerGB"): number =>
+  const figure = (name: string, column: "cpuSPerGB" | "proxy" | "gbitS" = "cpuSPerGB"): number =>
     median(runs.flatMap((run) => (run.name === name ? run[column] : [])).slice(-3));
   for (const { name, baseline } of setups)
     rig.report({
@@ -70,7 +70,7 @@ function done(summary) print("bytes", summary.bytes) end\n`,
       ratio: baseline === undefined ? undefined : figure(name) / figure(baseline),
       peakMiB: undefined,
       slowestMs: undefined,
-      note: `${figure(name, "gbitS").toFixed(1)} Gbit/s${baseline ? `; CPU time beside ${baseline}` : ""}`,
+      note: `${figure(name, "gbitS").toFixed(1)} Gbit/s; in a proxy ${figure(name, "proxy").toFixed(2)} CPU s per GB`,
     });
 }
 

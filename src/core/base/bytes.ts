@@ -145,3 +145,8 @@ export function trimEndChars(text: string, characters: string): string {
   while (end > 0 && characters.includes(text[end - 1] ?? "")) end--;
   return text.slice(0, end);
 }
+
+/** Copies a small view of a large buffer, since the view would keep the whole buffer in memory. */
+export function detachView(bytes: Uint8Array): Uint8Array {
+  return bytes.buffer.byteLength > 2 * bytes.length ? new Uint8Array(bytes) : bytes;
+}

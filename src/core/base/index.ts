@@ -24,6 +24,7 @@ export {
   bigEndian,
   compareText,
   concatBytes,
+  detachView,
   equalBytes,
   fromBase64,
   fromHex,

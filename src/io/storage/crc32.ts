@@ -18,8 +18,9 @@ function load(): Crc32 {
 }
 
 /** zlib's CRC-32. Where a library has the processor's instructions for it, this takes a quarter of the time. */
-export function crc32(bytes: Uint8Array, before = 0): number {
-  if (bytes.length < acceleratedBytesMin) return portable(bytes, before);
+export function crc32(bytes: Uint8Array | string, before = 0): number {
+  if (typeof bytes === "string" || bytes.length < acceleratedBytesMin)
+    return portable(bytes, before);
   accelerated ??= load();
   return accelerated(bytes, before);
 }

@@ -1,5 +1,6 @@
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../core/base/index.ts";
+import { detachView } from "../../core/base/index.ts";
 
 /** Memory overhead of an entry, in bytes. */
 const entryBytes = 512;
@@ -28,9 +29,4 @@ export class RecentBlobs {
   set(digest: Digest, bytes: Uint8Array): void {
     this.#blobs.set(digest, detachView(bytes));
   }
-}
-
-/** Copies a small view of a large buffer, since the view would keep the whole buffer in memory. */
-function detachView(bytes: Uint8Array): Uint8Array {
-  return bytes.buffer.byteLength > 2 * bytes.length ? new Uint8Array(bytes) : bytes;
 }

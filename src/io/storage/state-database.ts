@@ -1,6 +1,6 @@
-import { crc32 } from "node:zlib";
 import { open, type RootDatabase, type Transaction } from "lmdb";
 import { rebuildWarning, StorageError } from "../ports/index.ts";
+import { crc32 } from "./crc32.ts";
 import { type Manifest, manifestId, type Pages } from "./runs/run-format.ts";
 import type { KeyRange } from "./runs/run-reader.ts";
 

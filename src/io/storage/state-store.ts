@@ -255,12 +255,13 @@ export class LmdbStateStore implements StateStore {
   }): Iterable<readonly [string, Uint8Array]> {
     const { limit = Number.POSITIVE_INFINITY } = range;
     let count = 0;
-    for (const [key, value] of this.#merged(range)) {
+    const isCommitted = this.#pending.size + this.#committing.size === 0;
+    for (const [key, value] of isCommitted ? this.#stored.range(range) : this.#merged(range)) {
       if (count >= limit) return;
       const bytes = resolveValue(value);
       if (bytes === undefined) continue;
-      count++;
       yield [key, bytes];
+      if (++count >= limit) return;
     }
   }
 

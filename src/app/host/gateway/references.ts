@@ -2,8 +2,11 @@ import type { FastifyRequest } from "fastify";
 import { formatLink } from "../../shared/genesis/index.ts";
 import type { TreeHost } from "./files/tree-host.ts";
 import type { TreeLocation } from "./files/tree-location.ts";
+import { memoise } from "./memoise.ts";
 
 type ExternalAddress = Pick<TreeHost, "externalUrl">;
+
+const pathOf = memoise(16, (url: string) => new URL(url).pathname);
 
 /** Returns the configured external URL, or else the one that the client used. */
 export function baseUrlFor(
@@ -27,7 +30,7 @@ export function referenceTo(
   path: string,
   { from, host }: { from: string; host: ExternalAddress },
 ): string {
-  if (host.externalUrl === undefined || new URL(host.externalUrl).pathname === "/") return path;
+  if (host.externalUrl === undefined || pathOf(host.externalUrl) === "/") return path;
   const up = "../".repeat(from.split("/").length - 2);
   return `${up === "" ? "./" : up}${path.slice(1)}`;
 }

@@ -19,6 +19,7 @@ function resolveDotSegments(path: string): string | undefined {
  * refused later. Node's parser refuses bytes that should have been escaped.
  */
 export function normaliseTarget(target: string): string {
+  if (target.startsWith("/") && !/\/[./]|%2e|#/i.test(target)) return target;
   const [, origin = ""] = /^(https?:\/\/[^/?#]*)/i.exec(target) ?? [];
   const [, path = "", query = ""] = /^([^?#]*)(\?[^#]*)?/.exec(target.slice(origin.length)) ?? [];
   const absolute = path.startsWith("/") ? path : `/${path}`;

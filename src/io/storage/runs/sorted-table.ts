@@ -35,17 +35,19 @@ export function encodeTable(entries: readonly RunEntry[]): Buffer {
 export class SortedTable {
   readonly length: number;
   readonly #bytes: Buffer;
+  readonly #view: DataView;
   readonly #offsetsAt: number;
 
   constructor(bytes: Buffer) {
     this.#bytes = bytes;
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     this.length = bytes.readUInt32BE(bytes.length - countBytes);
     this.#offsetsAt = bytes.length - countBytes - this.length * offsetBytes;
   }
 
   #offset(index: number): number {
     if (index === this.length) return this.#offsetsAt;
-    return this.#bytes.readUInt32BE(this.#offsetsAt + index * offsetBytes);
+    return this.#view.getUint32(this.#offsetsAt + index * offsetBytes);
   }
 
   key(index: number): string {
@@ -57,7 +59,7 @@ export class SortedTable {
   /** Whether the key at an index is at most `key`. It decodes nothing as long as that key is ASCII. */
   isAtMost(index: number, key: string): boolean {
     const offset = this.#offset(index);
-    const length = this.#bytes.readUInt16BE(offset) >> 1;
+    const length = this.#view.getUint16(offset) >> 1;
     for (let i = 0; i < length && i < key.length; i++) {
       const byte = this.#bytes[offset + headBytes + i] ?? 0;
       if (byte > 0x7f) return this.key(index) <= key;

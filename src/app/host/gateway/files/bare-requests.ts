@@ -11,6 +11,7 @@ import {
 } from "../traffic/observer.ts";
 import type { DirectOutcome, DirectResponse } from "./direct-files.ts";
 import { type PlainRequest, readPlainRequest } from "./plain-requests.ts";
+import { httpDate } from "./preconditions.ts";
 
 /** A complete response with status 200. */
 export interface RawResponse {
@@ -66,7 +67,7 @@ export function serveBareRequests(framework: FastifyInstance, cache: FastRespons
 export function responseHead(server: Server, status: number, headers: readonly string[]): string {
   let head = `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n`;
   for (let i = 0; i < headers.length; i += 2) head += `${headers[i]}: ${headers[i + 1]}\r\n`;
-  const date = new Date(Date.now()).toUTCString();
+  const date = httpDate(Date.now());
   const timeoutS = Math.floor(server.keepAliveTimeout / 1000);
   return `${head}Date: ${date}\r\nConnection: keep-alive\r\nKeep-Alive: timeout=${timeoutS}\r\n\r\n`;
 }

@@ -134,7 +134,7 @@ export class DirectFiles {
     const { archive, servedHeight } = this.#host;
     if (this.#record?.height !== servedHeight) this.#record = archive.height(servedHeight);
     const record = this.#record;
-    const path = parseTreePath(decodeURIComponent(url.slice(1)));
+    const path = parseTreePath(url.includes("%") ? decodeURIComponent(url.slice(1)) : url.slice(1));
     if (record === undefined || !path.ok) return undefined;
     const [tree = "", ...names] = path.value;
     const resolved = resolvePath(this.#resolver, { record, tree, names });

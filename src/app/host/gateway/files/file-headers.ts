@@ -1,8 +1,10 @@
 import type { FastifyRequest } from "fastify";
 import { lookup } from "mrmime";
 import type { Leaf } from "../../../../core/mirror/index.ts";
+import { memoise } from "../memoise.ts";
 import { referenceTo } from "../references.ts";
 import { ociTree } from "./oci.ts";
+import { httpDate } from "./preconditions.ts";
 import type { TreeHost } from "./tree-host.ts";
 import type { TreeLocation } from "./tree-location.ts";
 
@@ -64,10 +66,6 @@ export function isViewable(name: string): boolean {
   return /^(text|image|audio|video)\/|[/+](json|xml|pdf)$/.test(lookUpMediaType(name) ?? "");
 }
 
-function canRunScripts(name: string): boolean {
-  return /(html|svg|xml)/.test(lookUpMediaType(name) ?? "");
-}
-
 /**
  * Returns the media type for a file name. Plain text counts as UTF-8, as nearly all of it is. Other types declare their
  * encoding themselves.
@@ -82,27 +80,29 @@ export function fileHeaders(
   location: Pick<TreeLocation, "via" | "record" | "tree" | "names" | "isImmutable">,
   file: File,
 ): Readonly<Record<string, string>> {
-  const name = location.names.at(-1) ?? "";
-  const paths = new Set([...location.via, location.names.join("/")]);
-  const changeTimes = [...paths].map(
-    (path) => host.archive.changedMs(location.tree, path, location.record.height) ?? 0,
-  );
-  const changedMs = Math.max(...changeTimes);
-  const lastModified =
-    changedMs === 0 ? {} : { "last-modified": new Date(changedMs).toUTCString() };
-  return {
-    "smalti-height": String(location.record.height),
+  const { names, via, tree, record } = location;
+  const path = names.join("/");
+  let changedMs = host.archive.changedMs(tree, path, record.height) ?? 0;
+  for (const link of via)
+    if (link !== path)
+      changedMs = Math.max(changedMs, host.archive.changedMs(tree, link, record.height) ?? 0);
+  const type = contentTypeFor(names.at(-1) ?? "");
+  const headers: Record<string, string> = {
+    "smalti-height": String(record.height),
     etag: `"${file.digest}"`,
     "repr-digest": `sha-256=:${Buffer.from(file.digest, "hex").toString("base64")}:`,
     "accept-ranges": "bytes",
     "cache-control": cacheControlFor(location),
-    ...(canRunScripts(name) ? { "content-security-policy": sandboxPolicy } : {}),
-    "content-type": contentTypeFor(name),
-    ...lastModified,
+    "content-type": type,
   };
+  if (/html|svg|xml/.test(type)) headers["content-security-policy"] = sandboxPolicy;
+  if (changedMs !== 0) headers["last-modified"] = httpDate(changedMs);
+  return headers;
 }
+
+const parseOwnDate = memoise(1024, Date.parse);
 
 /** Caps `Last-Modified` at this host's time (RFC 9110 §8.8.2.1), because order time may be ahead of it. */
 export function capAtNow(changed: string): string {
-  return Date.parse(changed) > Date.now() ? new Date().toUTCString() : changed;
+  return parseOwnDate(changed) > Date.now() ? new Date().toUTCString() : changed;
 }

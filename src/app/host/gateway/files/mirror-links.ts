@@ -1,6 +1,7 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Digest } from "../../../../core/base/index.ts";
 import type { FilePieces } from "../api/piece-hashes.ts";
+import { memoise } from "../memoise.ts";
 import { baseUrlFor, referenceTo } from "../references.ts";
 import type { TreeHost } from "./tree-host.ts";
 
@@ -23,7 +24,7 @@ interface RequestContext {
 }
 
 /** Escapes what a header cannot carry. The URL of a writer may have any character except white space. */
-const headerUrl = (url: string): string => url.replace(/[^!-~]+/g, encodeURIComponent);
+const headerUrl = memoise(64, (url: string) => url.replace(/[^!-~]+/g, encodeURIComponent));
 
 /** Returns a `Link` header with other mirrors of a file (RFC 6249) and its metalink (RFC 5854). */
 export function linkHeader(

@@ -1,5 +1,6 @@
 import type { IncomingHttpHeaders } from "node:http";
 import fresh from "fresh";
+import { memoise } from "../memoise.ts";
 
 /** Whether a list of entity tags is `*` or contains this one by strong comparison (RFC 9110 §8.8.3.2). */
 function hasTag(list: string, etag: string): boolean {
@@ -43,7 +44,17 @@ export function isFresh(
   current: { readonly etag: string; readonly lastModified?: string },
 ): boolean {
   const sinceMs = parseHttpDate(headers["if-modified-since"]);
-  const since = sinceMs === undefined ? undefined : new Date(sinceMs).toUTCString();
-  const normalised = { ...headers, "if-modified-since": since };
-  return fresh(normalised, { etag: current.etag, "last-modified": current.lastModified });
+  const conditions = {
+    "if-modified-since": sinceMs === undefined ? undefined : httpDate(sinceMs),
+    "if-none-match": headers["if-none-match"],
+    "cache-control": headers["cache-control"],
+  };
+  return fresh(conditions, { etag: current.etag, "last-modified": current.lastModified });
+}
+
+const dateOfSecond = memoise(1024, (second: number) => new Date(1000 * second).toUTCString());
+
+/** Writes POSIX milliseconds as an HTTP date. */
+export function httpDate(ms: number): string {
+  return dateOfSecond(Math.floor(ms / 1000));
 }

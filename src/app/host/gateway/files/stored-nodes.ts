@@ -20,8 +20,9 @@ const oneEntryHead = Uint8Array.of(0x82, 0, 0x81);
  */
 export class StoredNodes {
   readonly #read: NodeReader;
-  /** By the root of the parent and the name. */
-  readonly #directories = new BoundedMap<string, Entry>(cachedMax.directories, "all");
+  /** By the root of the parent, then by name. Bound: `cachedMax.directories` entries in all. */
+  readonly #directories = new Map<Digest | undefined, Map<string, Entry>>();
+  #directoryCount = 0;
   /** The encodings of inner nodes. */
   readonly #innerNodes = new BoundedMap<Digest, Buffer>(cachedMax.innerNodes, "all");
 
@@ -31,11 +32,17 @@ export class StoredNodes {
 
   /** The entry with this name, or `undefined`. Throws `MissingNodeError`. */
   get(root: Digest | undefined, name: string): Entry | undefined {
-    const key = root + name;
-    const cached = this.#directories.get(key);
+    const cached = this.#directories.get(root)?.get(name);
     if (cached !== undefined) return cached;
     const entry = this.#find(root, name);
-    if (entry?.kind === "directory") this.#directories.set(key, entry);
+    if (entry?.kind !== "directory") return entry;
+    if (++this.#directoryCount % cachedMax.directories === 0) this.#directories.clear();
+    // A substring would keep the whole path in memory.
+    const copy = Buffer.from(name).toString();
+    this.#directories.set(
+      root,
+      (this.#directories.get(root) ?? new Map<string, Entry>()).set(copy, entry),
+    );
     return entry;
   }
 
@@ -55,7 +62,9 @@ export class StoredNodes {
     if (cached !== undefined) return cached;
     const bytes = this.#read(root);
     if (bytes === undefined) throw new MissingNodeError(root);
-    const node = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    const node = Buffer.isBuffer(bytes)
+      ? bytes
+      : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     // The copy does not keep a larger buffer in memory.
     if (node[1] !== 0) this.#innerNodes.set(root, Buffer.from(new Uint8Array(node).buffer));
     return node;
@@ -80,13 +89,35 @@ function entryIn(node: Buffer, root: Digest, name: string): Entry | undefined {
     if (
       argumentAt(node, offset + 1) === length &&
       node.toString("utf8", start, start + length) === name
-    ) {
-      const only = loadNode(root, () => Buffer.concat([oneEntryHead, node.subarray(offset, end)]));
-      return only.kind === "bucket" ? only.entries[0]?.entry : undefined;
-    }
+    )
+      return usualEntry(node, start + length, end) ?? decodeEntry(root, node.subarray(offset, end));
     offset = end;
   }
   return undefined;
+}
+
+/** Reads `[0, digest, size, executable, chunks?]` or `[2, root, count]`, if the number has up to 32 bits. */
+function usualEntry(node: Buffer, start: number, end: number): Entry | undefined {
+  const [kind, numberAt] = [node[start + 1], start + 36];
+  if ((kind !== 0 && kind !== 2) || end > node.length || (node[numberAt] ?? 27) > 26)
+    return undefined;
+  const digest = node.toString("hex", start + 4, numberAt) as Digest;
+  const number = argumentAt(node, numberAt);
+  if (kind === 2) return { kind: "directory", root: digest, count: number };
+  const file = {
+    kind: "file",
+    digest,
+    size: number,
+    executable: node[headEnd(node, numberAt)] === 0xf5,
+  } as const;
+  return node[start] === 0x84
+    ? file
+    : { ...file, chunks: node.toString("hex", end - 32, end) as Digest };
+}
+
+function decodeEntry(root: Digest, bytes: Buffer): Entry | undefined {
+  const only = loadNode(root, () => Buffer.concat([oneEntryHead, bytes]));
+  return only.kind === "bucket" ? only.entries[0]?.entry : undefined;
 }
 
 /** The end of the head of a CBOR item. From 24 on, its low bits give the size of its argument (RFC 8949 §3). */
@@ -95,7 +126,7 @@ function headEnd(node: Buffer, offset: number): number {
   return offset + 1 + (low < 24 ? 0 : 1 << (low - 24));
 }
 
-/** The length of a string or an array. In a node, it is below 65 536. */
+/** The length of a string or an array, or a number of up to 32 bits. */
 function argumentAt(node: Buffer, offset: number): number {
   const low = (node[offset] ?? 0) & 31;
   return low < 24 ? low : node.readUIntBE(offset + 1, 1 << (low - 24));
