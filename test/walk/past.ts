@@ -661,6 +661,11 @@ const stories: readonly Story[] = [
       "jobs add and remove packages",
     ],
   },
+  {
+    says: "a proxy sends large files, except those that were taken down",
+    consensus: "dag",
+    steps: ["a proxy sends large files", "a text is taken down", "a proxy sends large files"],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

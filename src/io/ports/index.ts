@@ -251,6 +251,8 @@ export interface BlobStore {
        * reads everything twice.
        */
       readonly room?: Buffer;
+      /** Allows short reads on the event loop. The caller then lets that run between two pieces. */
+      readonly mayBlock?: boolean;
     },
   ): AsyncGenerator<Uint8Array>;
   /** The stored blobs in the order of their digests, from the one after `after` on. */

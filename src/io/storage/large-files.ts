@@ -14,6 +14,7 @@ import {
   writeChecksumFile,
 } from "./checksums.ts";
 import type { ColdCache } from "./cold-cache.ts";
+import { openEagerly } from "./eager-file.ts";
 import { LargeDirectory } from "./large-directory.ts";
 import { RecipeFile, recipeFiles, totalExtentLength } from "./recipe.ts";
 import type { CheckedRead } from "./verified-pieces.ts";
@@ -188,11 +189,18 @@ export class LargeFiles {
       start,
       end,
       pieceBytes = ioBytes,
-    }: { readonly start: number; readonly end: number; readonly pieceBytes?: number },
+      mayBlock = false,
+    }: {
+      readonly start: number;
+      readonly end: number;
+      readonly pieceBytes?: number;
+      readonly mayBlock?: boolean;
+    },
     allocate: (bytes: number) => Buffer = Buffer.allocUnsafe,
   ): AsyncGenerator<Uint8Array> {
     const checksums = await this.#readChecksums(digest, size);
-    let file = await this.open(digest);
+    let file =
+      (mayBlock && openEagerly(this.path(digest), this.blocking)) || (await this.open(digest));
     const read: CheckedRead = async (buffer, offset, isIntact) => {
       const attempt = async (): Promise<boolean> =>
         (await file.read(buffer, 0, buffer.length, offset)).bytesRead === buffer.length &&

@@ -8,7 +8,7 @@ import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
 import { ContentSwarm } from "../../../src/app/host/content/content-swarm.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../../src/app/host/content/index.ts";
-import { partBytes, piecesOf } from "../../../src/app/host/content/pieces.ts";
+import { joinParts, partBytes, piecesOf } from "../../../src/app/host/content/pieces.ts";
 import { Notifier } from "../../../src/app/shared/async/index.ts";
 import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
@@ -53,6 +53,34 @@ function sendSlowly(response: ServerResponse, bytes: Uint8Array): void {
   }, 100);
   response.once("close", () => clearInterval(timer));
 }
+
+test("a large update is fetched in whole blobs, except those that several sources should share", () => {
+  function requests(sizesMiB: readonly number[], sources: number): number {
+    const changes = sizesMiB.map((size, i) => {
+      const digest = digestOf(Uint8Array.of(i));
+      const leaf = {
+        kind: "file",
+        digest,
+        chunks: digest,
+        size: size * 2 ** 20,
+        executable: false,
+      } as const;
+      return { path: `${i}`, leaf, expect: "absent" } as const;
+    });
+    const pieces = piecesOf({ tree: "t", baseHeight: 0, changes });
+    const own = joinParts(pieces, sources);
+    assert.deepEqual(
+      own.map(({ digest }) => digest),
+      pieces.map(({ digest }) => digest),
+      "offers name pieces by position",
+    );
+    return own.filter(({ joined }) => joined !== "later").length;
+  }
+  assert.deepEqual(
+    [requests([100, 10], 1), requests([1000, 10], 1), requests([1000, 10], 4)],
+    [55, 2, 501],
+  );
+});
 
 describe("fetching an update from several sources", () => {
   const servers: Server[] = [];

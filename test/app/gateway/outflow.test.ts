@@ -11,7 +11,7 @@ test("the more large responses are open, the less of each is in memory", () => {
   );
   assert.deepEqual(
     [0, 31, 32, 127, 128, 415, 416].map((i) => (flows[i]?.bufferBytes ?? 0) / 1024),
-    [1024, 1024, 256, 256, 64, 64, 0],
+    [512, 512, 256, 256, 64, 64, 0],
   );
 });
 

@@ -116,6 +116,28 @@ describe("blob store", () => {
       assert.deepEqual(Buffer.from(piece), small.subarray(2, 7));
   });
 
+  test("a slice is verified when it is read, also after its chunk was", async () => {
+    const digest = digestOf(large);
+    await store.putLarge({ digest, size: large.length, offset: 0 }, pieces(large));
+    const slices = store.lend(digest, { start: 0, end: large.length, room: Buffer.alloc(1000) });
+    assert.deepEqual((await slices.next()).value, large.subarray(0, 1000));
+    await writeFile(largePath(directory, digest), Buffer.from(large).fill(0, 1500, 1501));
+    await assert.rejects(slices.next(), isCode("BLOB_CORRUPT"));
+  });
+
+  test("a failed early sync fails the write, although the last one would succeed", async (t) => {
+    const handle = await open(directory);
+    const failure = Object.assign(new Error("EIO"), { code: "EIO", syscall: "fdatasync" });
+    t.mock.method(Object.getPrototypeOf(handle), "datasync", () => Promise.reject(failure), {
+      times: 1,
+    });
+    await handle.close();
+    const long = Buffer.alloc(40_000_000, 1);
+    const blob = { digest: digestOf(long), size: long.length, offset: 0 };
+    await assert.rejects(store.putLarge(blob, pieces(long)), { code: "STORAGE_WRITE_FAILED" });
+    assert.equal(store.has(blob.digest), false);
+  });
+
   test("hostile file names in a bucket touch nothing outside the store's directory", async () => {
     const outside = join(directory, "outside");
     await writeFile(outside, "mine");

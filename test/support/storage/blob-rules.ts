@@ -57,8 +57,11 @@ export const blobRules: Readonly<Record<string, (world: BlobWorld) => Promise<vo
           const expected = bytes.subarray(start, end);
           assert.ok((await joined(store.stream(digest, start, end))).equals(expected));
           assert.ok((await joined(store.lend(digest, { start, end }))).equals(expected));
-          const room = Buffer.alloc(2 ** 18);
-          assert.ok((await joined(store.lend(digest, { start, end, room }))).equals(expected));
+          for (const room of [Buffer.alloc(2 ** 18), Buffer.alloc(2 ** 16)])
+            for (const mayBlock of [false, true])
+              assert.ok(
+                (await joined(store.lend(digest, { start, end, room, mayBlock }))).equals(expected),
+              );
         }
       }
       await settle();

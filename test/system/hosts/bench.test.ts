@@ -26,6 +26,7 @@ const slow = [
   "light",
   "export",
   "packages",
+  "bytes",
   "download-link",
   "cache",
   "trees",

@@ -25,6 +25,7 @@ import { plainCopies } from "./plain-copies.ts";
 import { proxies } from "./proxies.ts";
 import { registers } from "./registers.ts";
 import { retention } from "./retention.ts";
+import { sendfile } from "./sendfile.ts";
 import { splits } from "./split.ts";
 import { interruptedStages, stages } from "./staging.ts";
 import { strangers } from "./strangers.ts";
@@ -72,7 +73,15 @@ export const families = {
   embargoes,
   signing: { ...jointKeys, ...logWitnesses, ...cheats },
   sources: imports,
-  downloads: { ...copies, ...webRoots, ...proxies, ...links, ...waitingPeriod, ...traffic },
+  downloads: {
+    ...copies,
+    ...webRoots,
+    ...proxies,
+    ...sendfile,
+    ...links,
+    ...waitingPeriod,
+    ...traffic,
+  },
   storage: { ...buckets, ...plainCopies },
   applications: { ...messages, ...registers },
   committee: { ...members, ...handOvers, ...formerWriters, ...splits },

@@ -1,4 +1,4 @@
-import { assert, limits, type Result, type Steps } from "../../base/index.ts";
+import { assert, detachView, limits, type Result, type Steps } from "../../base/index.ts";
 import { type ChangeList, readingChanges } from "./changes.ts";
 
 /** Lists longer than this are not cached, and are decoded at each use. Bytes. */
@@ -15,7 +15,7 @@ export class EncodedChanges {
 
   /** `bytes` may be untrusted. The caller must not change them afterwards. */
   constructor(bytes: Uint8Array) {
-    this.bytes = bytes;
+    this.bytes = detachView(bytes);
   }
 
   /** Memory that this list takes once it was read, bytes. */

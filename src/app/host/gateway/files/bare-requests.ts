@@ -24,7 +24,7 @@ export interface FastResponses {
   /** Begins the response for a file that is not cached, if that needs no framework. Never throws. */
   directResponse(url: string, request: PlainRequest): DirectOutcome;
   /** Returns the complete response to a GET on a keep-alive connection, if one is cached. Never throws. */
-  rawResponse(url: string): RawResponse | undefined;
+  rawResponse(url: string): RawResponse | DirectResponse | undefined;
 }
 
 /**

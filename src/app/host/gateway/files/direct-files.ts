@@ -1,4 +1,4 @@
-import { type Digest, limits } from "../../../../core/base/index.ts";
+import { BoundedMap, type Digest, limits } from "../../../../core/base/index.ts";
 import { descend, parseTreePath } from "../../../../core/mirror/index.ts";
 import type { PinnedTrees } from "../../store/index.ts";
 import { normaliseTarget } from "../request-target.ts";
@@ -36,6 +36,18 @@ interface FoundFile
   readonly file: File;
 }
 
+/** What a URL names at a height. `common` are the headers of all its responses. */
+interface DescribedFile {
+  readonly file: File;
+  readonly fields: Readonly<Record<string, string>>;
+  readonly common: readonly string[];
+  readonly height: number;
+  readonly mirrors: readonly string[] | undefined;
+}
+
+/** The descriptions that are kept, about 2 kB each. Smaller files are cached with their content, if they are popular. */
+const cached = { files: 4096, sizeAbove: 16 * 1024, urlLengthMax: 256 };
+
 interface WantedContent {
   readonly blob: File;
   readonly request: PlainRequest;
@@ -59,6 +71,7 @@ const plainPath = /^\/[A-Za-z0-9][^?#]*$/;
 export class DirectFiles {
   readonly #host: TreeHost;
   readonly #resolver: Parameters<typeof resolvePath>[0] | undefined;
+  readonly #described = new BoundedMap<string, DescribedFile>(cached.files, "all");
   #record: PinnedTrees | undefined;
 
   constructor(host: TreeHost) {
@@ -74,19 +87,35 @@ export class DirectFiles {
 
   /** Begins the response to a `GET`. Throws the errors of the store. */
   respond(url: string, request: PlainRequest): DirectOutcome {
-    const found = this.#find(url);
-    return found && this.#respondWith(found, url, request);
+    const described = this.#describe(url);
+    if (described === undefined) return undefined;
+    const { digest } = described.file;
+    const isServed = this.#host.blobs.has(digest) && !isWithheldAnywhere(this.#host, digest);
+    return isServed ? this.#respondWith(described, request) : undefined;
   }
 
-  #respondWith(found: FoundFile, url: string, request: PlainRequest): DirectOutcome {
-    const { digest, size } = found.file;
+  #describe(url: string): DescribedFile | undefined {
+    const host = this.#host;
+    const [height, mirrors] = [host.servedHeight, host.healthyMirrors?.()];
+    const known = this.#described.get(url);
+    if (known?.height === height && known.mirrors === mirrors) return known;
+    const found = this.#find(url);
+    if (found === undefined) return undefined;
+    const { file } = found;
+    const fields = fileHeaders(host, found, file);
+    const described = { file, fields, height, mirrors, common: this.#headersFor(url, fields) };
+    if (file.size > cached.sizeAbove && url.length <= cached.urlLengthMax)
+      this.#described.set(url, described);
+    return described;
+  }
+
+  #respondWith({ file, fields, common }: DescribedFile, request: PlainRequest): DirectOutcome {
+    const { digest, size } = file;
     const canSend = size <= limits.packedBlobBytesMax || isProxySending(this.#host, request.fields);
-    if ((!canSend && request.isUnconditional) || !this.#host.blobs.has(digest)) return undefined;
-    const fields = fileHeaders(this.#host, found, found.file);
     const { etag = "", "last-modified": changed = "", "content-type": type = "" } = fields;
     // The order's time may be ahead of this host's.
     if (capAtNow(changed) !== changed) return undefined;
-    const headers = this.#headersFor(url, fields);
+    const headers = [...common];
     if (!request.isUnconditional && isFresh(request.fields, { etag, lastModified: changed }))
       return { status: 304, headers, digest };
     const range = parseRange(request.fields, { etag, lastModified: fields["last-modified"], size });
@@ -95,7 +124,7 @@ export class DirectFiles {
     headers.push("content-type", type, "content-length", String(end - start));
     if (range !== undefined) headers.push("content-range", `bytes ${start}-${end - 1}/${size}`);
     const response = { status: range === undefined ? 200 : 206, headers, digest };
-    return this.#withContent(response, { blob: found.file, request, start, end });
+    return this.#withContent(response, { blob: file, request, start, end });
   }
 
   #withContent(
@@ -140,7 +169,6 @@ export class DirectFiles {
     const resolved = resolvePath(this.#resolver, { record, tree, names });
     if (tree === ociTree || "status" in resolved || resolved.entry.kind !== "file")
       return undefined;
-    if (isWithheldAnywhere(this.#host, resolved.entry.digest)) return undefined;
     if (rewriteKindFor(resolved.names, undefined) !== undefined) return undefined;
     return {
       file: resolved.entry,

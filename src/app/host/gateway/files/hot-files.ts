@@ -31,7 +31,8 @@ interface CachedResponse {
   wire?: RawResponse & { readonly second: number };
 }
 
-const bytesMax = { all: 16 * 1024 * 1024, each: 64 * 1024 };
+/** Only a body of up to `joined` bytes is copied behind its headers, which change every second. */
+const bytesMax = { all: 16 * 1024 * 1024, each: 64 * 1024, joined: 16 * 1024 };
 /** Memory overhead of a response, besides its body and its URL. */
 const entryBytes = 2048;
 
@@ -121,8 +122,10 @@ export class HotFiles implements FastResponses {
     }
   }
 
-  rawResponse(url: string): RawResponse | undefined {
+  rawResponse(url: string): RawResponse | DirectResponse | undefined {
     const cached = this.#find(url);
+    if (cached !== undefined && cached.body.length > bytesMax.joined)
+      return { status: 200, headers: cached.headers, digest: cached.digest, body: cached.body };
     const second = Math.floor(Date.now() / 1000);
     if (cached === undefined || cached.wire?.second === second) return cached?.wire;
     // Use a new buffer, since the old one may still be in transit to a slow client.

@@ -117,7 +117,7 @@ async function sendLarge(
     }));
   if (!redirect)
     return sendThroughBuffer(request, reply, (room) =>
-      readerFor(host, blob).lend(blob.digest, { start, end, room }),
+      readerFor(host, blob).lend(blob.digest, { start, end, room, mayBlock: true }),
     );
   reply.hijack();
   sentByProxy.set(raw, { status, bytes: end - start });

@@ -1,4 +1,5 @@
-import { BoundedMap, type Digest } from "../../../../core/base/index.ts";
+import { LRUCache } from "lru-cache";
+import type { Digest } from "../../../../core/base/index.ts";
 import { sha256Text } from "../../../../core/crypto/index.ts";
 import {
   type Entry,
@@ -8,8 +9,8 @@ import {
   nibble,
 } from "../../../../core/mirror/index.ts";
 
-/** Cached subdirectories and inner nodes. They take about 3 MB and 4 MB. */
-const cachedMax = { directories: 8192, innerNodes: 4096 };
+/** Cached subdirectories, which take about 3 MB, and the bytes of cached nodes. */
+const cachedMax = { directories: 8192, nodeBytes: 16 * 1024 * 1024 };
 
 /** The start of a bucket's encoding, and of a bucket with one entry: `[0, [`. */
 const oneEntryHead = Uint8Array.of(0x82, 0, 0x81);
@@ -23,8 +24,10 @@ export class StoredNodes {
   /** By the root of the parent, then by name. Bound: `cachedMax.directories` entries in all. */
   readonly #directories = new Map<Digest | undefined, Map<string, Entry>>();
   #directoryCount = 0;
-  /** The encodings of inner nodes. */
-  readonly #innerNodes = new BoundedMap<Digest, Buffer>(cachedMax.innerNodes, "all");
+  readonly #nodes = new LRUCache<Digest, Buffer>({
+    maxSize: cachedMax.nodeBytes,
+    sizeCalculation: ({ length }) => length + 256,
+  });
 
   constructor(read: NodeReader) {
     this.#read = read;
@@ -58,15 +61,13 @@ export class StoredNodes {
   }
 
   #load(root: Digest): Buffer {
-    const cached = this.#innerNodes.get(root);
+    const cached = this.#nodes.get(root);
     if (cached !== undefined) return cached;
     const bytes = this.#read(root);
     if (bytes === undefined) throw new MissingNodeError(root);
-    const node = Buffer.isBuffer(bytes)
-      ? bytes
-      : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     // The copy does not keep a larger buffer in memory.
-    if (node[1] !== 0) this.#innerNodes.set(root, Buffer.from(new Uint8Array(node).buffer));
+    const node = Buffer.from(new Uint8Array(bytes).buffer);
+    this.#nodes.set(root, node);
     return node;
   }
 }

@@ -1,10 +1,11 @@
+import { setImmediate } from "node:timers/promises";
 import { limits } from "../../../../core/base/index.ts";
 import { Limiter } from "../../../shared/async/index.ts";
 import { originOf } from "./waiters.ts";
 
 /** The more slots are in use, the less a further response holds in memory. */
 const tiers = [
-  { slotsBelow: 32, bufferBytes: 4 * limits.blobChunkBytes },
+  { slotsBelow: 32, bufferBytes: 2 * limits.blobChunkBytes },
   { slotsBelow: 128, bufferBytes: limits.blobChunkBytes },
 ];
 const leastBufferBytes = limits.blobChunkBytes / 4;
@@ -74,7 +75,8 @@ export class Outflow {
 
   /** Queues a disk read. Only a few run at once, so that small responses do not wait behind all large ones. */
   queueRead<T>(read: () => Promise<T>): Promise<T> {
-    return this.#reads.run(read);
+    // Neither a cached read nor a write to a fast client lets the event loop run.
+    return this.#reads.run(() => setImmediate().then(read));
   }
 
   #release(origin: string, response: ActiveResponse): void {
