@@ -12,6 +12,7 @@ import { repositoryMutants } from "./repository-mutants.mjs";
 import { serviceMutants } from "./service-mutants.mjs";
 import { shareMutants } from "./share-mutants.mjs";
 import { stagingMutants } from "./staging-mutants.mjs";
+import { transferMutants } from "./transfer-mutants.mjs";
 import { votingMutants } from "./voting-mutants.mjs";
 import { walkMutants } from "./walk-mutants.mjs";
 
@@ -20,6 +21,7 @@ export const mutants = [
   ...walkMutants,
   ...gateMutants,
   ...clientMutants,
+  ...transferMutants,
   ...repositoryMutants,
   ...registerMutants,
   ...broadcastMutants,
@@ -529,15 +531,15 @@ export const mutants = [
     says: "a large blob is kept unverified",
   },
   {
-    file: "io/storage/large-files.js",
-    find: "bytesRead === length && matchChecksums(buffer, checksums, offset / chunkBytes)",
-    put: "bytesRead === length",
+    file: "io/storage/verified-pieces.js",
+    find: "matchChecksums(buffer, checksums, offset / chunkBytes)",
+    put: "true",
     says: "chunks are handed out unchecked",
   },
   {
     file: "io/storage/receiving.js",
-    find: "await flush();\n    }\n    return position;",
-    put: "}\n    return position;",
+    find: "await flush();\n        await writer.settle();",
+    put: "await writer.settle();",
     says: "the end of what came is not written",
   },
   {
@@ -1103,7 +1105,8 @@ export const mutants = [
     says: "what was read along is taken for another record",
   },
   {
-    file: "io/storage/recent-blobs.js",
+    file: "core/base/bytes.js",
+    test: "io/storage/recent-blobs",
     find: "bytes.buffer.byteLength > 2 * bytes.length ? new Uint8Array(bytes) : bytes",
     put: "bytes",
     says: "a small view keeps a large room",
@@ -1745,9 +1748,9 @@ export const mutants = [
     says: "a stated overlap may be longer than the blobs",
   },
   {
-    file: "app/host/gateway/files/stream-response.js",
-    find: "spare.pop()?.deref()",
-    put: "spare.at(-1)?.deref()",
+    file: "io/files/spare-buffers.js",
+    find: "take(list) ??",
+    put: "list.at(-1)?.deref() ??",
     says: "two answers share a buffer",
     test: "app/content/large-intake",
   },

@@ -10,12 +10,14 @@ import { put } from "../support/clients/ecosystem.ts";
 import { type Net, startNet, until } from "../support/hosts/net.ts";
 import {
   createCertificate,
+  operatingFile,
   type ReverseProxy,
   startCaddyProxy,
   startNginxProxy,
 } from "../support/http/proxies.ts";
 import { needTools } from "../support/tools.ts";
 
+const cache = /```nginx\n([^`]+)/.exec(await operatingFile("proxy.md"))?.[1];
 const offer = { "x-sendfile-type": "X-Accel-Redirect" };
 
 describe("a proxy sends large files from the disk", () => {
@@ -93,7 +95,10 @@ describe("a proxy sends large files from the disk", () => {
         start({
           work: net.directory,
           upstream: host().http,
-          edit: (text) => text.replace("/srv/smalti-large", directory),
+          edit: (text) =>
+            text
+              .replace("/srv/smalti-large", directory)
+              .replace("\nhttp {", (opening) => opening + cache),
         });
       before(async () => {
         proxy = await startWith(large());

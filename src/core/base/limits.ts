@@ -237,7 +237,7 @@ export const limits = {
   httpConnectionsMax: 4096,
   /** Long-poll requests of one kind (follow, head, receipt, tail). One more ends the oldest of the busiest origin. */
   httpWaitersMax: 1024,
-  /** Large responses (over 128 KiB, or many small files) in progress. One more aborts a stalled one, or gets a 503. */
+  /** Large responses (over 128 KiB, or many small files) in progress; beyond the first 128, a download from the disk counts a quarter. One more aborts a stalled one, or gets a 503. */
   httpFlowsMax: 1024,
   /** Requests of one connection that are processed at once. The host stops reading from it meanwhile. */
   httpPipelinedMax: 64,

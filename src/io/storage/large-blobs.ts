@@ -13,10 +13,10 @@ import {
 import type { SizedBlob } from "../ports/index.ts";
 import {
   BlobError,
-  DiskFullError,
   type PartialBlob,
   type Splice,
   type StateStore,
+  StorageError,
 } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
 import { type BlobHasher, hashPrefix, ioBytes, writeChecksumFile } from "./checksums.ts";
@@ -26,7 +26,7 @@ import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
 import { LargeFiles, largeName } from "./large-files.ts";
 import { LargeJournal } from "./large-journal.ts";
 import { type ClientBlob, PartialFiles } from "./partial-files.ts";
-import { tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
+import { rewriting, tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
 import { recipeFiles } from "./recipe.ts";
 
 /** Number of new recipes whose splices are remembered. Other hosts request them within seconds. */
@@ -147,7 +147,7 @@ export class LargeBlobs {
     );
   }
 
-  /** Reserves what a partial file lacks. One that cannot be completed is removed, to make room for others. */
+  /** Reserves what a partial file lacks. One that cannot be completed is removed, to make room for others; so is one on which the disk has failed. */
   async #withRoom<T>(blob: PartialBlob, write: (meter: Meter) => Promise<T>): Promise<T> {
     try {
       const lacking = Math.max(0, blob.size - this.partials.allocatedBytes(blob));
@@ -157,7 +157,7 @@ export class LargeBlobs {
       return await this.budget.reserve(need, write);
     } catch (cause) {
       const error = toWriteError(blob.digest, cause);
-      if (error instanceof DiskFullError) await rm(this.partials.path(blob), { force: true });
+      if (error instanceof StorageError) await rm(this.partials.path(blob), { force: true });
       throw cause;
     }
   }
@@ -316,7 +316,10 @@ export class LargeBlobs {
         const message = `only ${storedBytes} bytes of blob ${digest} are stored, so the transfer cannot resume at byte ${offset}`;
         throw new BlobError("BLOB_MISSING", digest, message);
       }
-      const sums = await hashPrefix(handle, offset);
+      const sums = await hashPrefix(
+        this.partials.beginSyncs(blob) ? handle : rewriting(handle),
+        offset,
+      );
       const end = await withSpareBuffer(2 * ioBytes, (buffer) =>
         writeReceived(handle, { blob, sums, buffer }, content),
       );

@@ -1,6 +1,6 @@
 import { readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { BoundedMap, type Digest, isDigest } from "../../core/base/index.ts";
+import { BoundedMap, BoundedSet, type Digest, isDigest } from "../../core/base/index.ts";
 import { ignoreAbsent, probeFile } from "../files/index.ts";
 import type { Disposables } from "./disk-budget.ts";
 import { Uploads } from "./uploads.ts";
@@ -31,6 +31,7 @@ export class PartialFiles implements Disposables {
   readonly uploads: Uploads = new Uploads();
   /** Path → when a part was last written. */
   readonly #partWrittenMs = new BoundedMap<string, number>(filesInPartsMax, "least-recent");
+  readonly #neverSynced = new BoundedSet<string>(filesInPartsMax, "oldest");
 
   /** `directory` is that of the blob store. */
   constructor(directory: string) {
@@ -50,7 +51,13 @@ export class PartialFiles implements Disposables {
     return 512 * (probeFile(this.path(blob))?.blocks ?? 0);
   }
 
+  /** Call it before a file may be synced. Returns true if that has certainly never been tried. */
+  beginSyncs(blob: ClientBlob): boolean {
+    return this.#neverSynced.delete(this.path(blob));
+  }
+
   onPart(blob: ClientBlob): void {
+    if (!probeFile(this.path(blob))) this.#neverSynced.add(this.path(blob));
     this.#partWrittenMs.set(this.path(blob), performance.now());
   }
 

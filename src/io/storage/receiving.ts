@@ -2,7 +2,7 @@ import type { FileHandle } from "node:fs/promises";
 import type { Digest } from "../../core/base/index.ts";
 import { isOutOfSpace, writeFully } from "../files/index.ts";
 import { BlobError, DiskFullError, type PartialBlob, StorageError } from "../ports/index.ts";
-import type { BlobHasher } from "./checksums.ts";
+import type { BlobFile, BlobHasher } from "./checksums.ts";
 
 /** On a slow link, a block is written after this many milliseconds, full or not: others read the file as it grows. */
 const bufferedMsMax = 200;
@@ -16,6 +16,7 @@ class BlockWriter {
   #writing: Promise<unknown> | undefined;
   #syncing: Promise<void> | undefined;
   #unsyncedBytes = 0;
+  #hasFailed = false;
 
   constructor(handle: FileHandle) {
     this.#handle = handle;
@@ -23,7 +24,7 @@ class BlockWriter {
 
   /** Resolves once the previous block is written. */
   async begin(block: Buffer, position: number): Promise<void> {
-    await this.#writing;
+    await (this.#hasFailed ? this.settle() : this.#writing);
     this.#writing = writeFully(this.#handle, [block], position);
     this.#writing.catch(() => undefined);
     this.#unsyncedBytes += block.length;
@@ -33,7 +34,9 @@ class BlockWriter {
     this.#syncing = this.#handle.datasync().then(() => {
       this.#syncing = undefined;
     });
-    this.#syncing.catch(() => undefined);
+    this.#syncing.catch(() => {
+      this.#hasFailed = true;
+    });
   }
 
   async settle(): Promise<void> {
@@ -94,6 +97,21 @@ export async function writeReceived(
     await writer.settle();
   }
   return position;
+}
+
+/**
+ * Writes back what is read from a file of an earlier attempt. After a failed sync, the kernel keeps pages that the disk
+ * lacks, and takes them for clean.
+ */
+export function rewriting(handle: FileHandle): BlobFile {
+  return {
+    async read(buffer, offset, length, position) {
+      const result = await handle.read(buffer, offset, length, position);
+      await writeFully(handle, [buffer.subarray(offset, offset + result.bytesRead)], position);
+      return result;
+    },
+    close: () => handle.close(),
+  };
 }
 
 /** Marks an error of the content's source. Without it, a socket error would look like a disk error. */

@@ -135,7 +135,20 @@ describe("blob store", () => {
     const long = Buffer.alloc(40_000_000, 1);
     const blob = { digest: digestOf(long), size: long.length, offset: 0 };
     await assert.rejects(store.putLarge(blob, pieces(long)), { code: "STORAGE_WRITE_FAILED" });
-    assert.equal(store.has(blob.digest), false);
+    assert.deepEqual([store.has(blob.digest), await store.partialSize(blob.digest)], [false, 0]);
+  });
+
+  test("a resumed transfer writes its prefix again, whose sync may have failed", async (t) => {
+    const blob = { digest: digestOf(large), size: large.length, offset: 0 };
+    await store.putLarge(blob, pieces(large.subarray(0, 1000)));
+    const handle = await open(directory);
+    const writes = t.mock.method(Object.getPrototypeOf(handle), "writev");
+    await handle.close();
+    assert.ok(await store.putLarge({ ...blob, offset: 1000 }, pieces(large.subarray(1000))));
+    assert.deepEqual(
+      writes.mock.calls.slice(0, 2).map((call: { arguments: unknown[] }) => call.arguments[1]),
+      [0, 1000],
+    );
   });
 
   test("hostile file names in a bucket touch nothing outside the store's directory", async () => {

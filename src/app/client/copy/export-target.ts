@@ -11,7 +11,7 @@ import {
   unlinkSync,
   writeFileSync,
 } from "node:fs";
-import { type FileHandle, open, writeFile } from "node:fs/promises";
+import { type FileHandle, open, rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
@@ -105,7 +105,11 @@ export class Target {
     try {
       await client.large(file, fileSink(handle, partial, onBytes));
       await handle.chmod(this.#modeOfNew(file));
-      await handle.sync();
+      await handle.sync().catch(async (error: unknown) => {
+        // A second sync would succeed without the lost pages.
+        await rm(partial, { force: true });
+        throw error;
+      });
       const verified = await handle.stat();
       this.#destination.requireOwnership();
       if (lstatIfPresent(partial)?.ino !== verified.ino || verified.size > file.size)

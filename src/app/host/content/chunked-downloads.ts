@@ -2,7 +2,7 @@ import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
 import { BoundedMap, type Digest, equalBytes, limits } from "../../../core/base/index.ts";
 import { chunksDigest } from "../../../core/mirror/index.ts";
-import { BlobError, type BlobStore, DiskFullError } from "../../../io/ports/index.ts";
+import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
 import { call, chunksEndpoint, partRoute, urlAt } from "../../shared/api/index.ts";
 import { ChunkSums } from "../../shared/chunk-sums/index.ts";
 import {
@@ -235,7 +235,7 @@ export class ChunkedDownloads {
       .putPart({ digest, size, by: ownerOf(blob), offset }, pieces)
       .catch((error: unknown) => {
         // The store has removed the partial file.
-        if (error instanceof DiskFullError) this.#downloads.delete(digest);
+        if (isLocalFault(error)) this.#downloads.delete(digest);
         throw error;
       });
   }

@@ -25,7 +25,6 @@ export { fetchOwner, LargeContent } from "./large-content.ts";
 export { LargeIntake } from "./large-intake.ts";
 export { missingBlobs } from "./missing-blobs.ts";
 export { Offers } from "./offers.ts";
-export type { Piece } from "./pieces.ts";
 export { setBit } from "./pieces.ts";
 export { RetryingTasks } from "./retrying-tasks.ts";
 export { requireRoom } from "./room.ts";

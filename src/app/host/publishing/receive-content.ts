@@ -147,7 +147,8 @@ class Receiver {
         resolve();
       }
       const storing = this.#put(item, content()).finally(() => arrivals?.notify());
-      this.#track(storing, 0);
+      // It takes no memory, but the client must wait for its sync.
+      this.#track(storing, Math.min(bufferedBytesMax, Math.ceil(item.size / 16)));
       storing.then(resolve, reject);
     });
     // Another transfer completed the blob first.
