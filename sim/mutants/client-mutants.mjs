@@ -23,7 +23,7 @@ export const clientMutants = [
   },
   {
     file: "app/client/copy/export-target.js",
-    find: "lstatIfPresent(partial)?.ino !== verified.ino",
+    find: "found?.ino !== inode",
     put: "false",
     says: "a client: another file than the verified one is committed",
     test: "system/trees/destinations",

@@ -66,7 +66,10 @@ export class BlobHasher {
 }
 
 /** Reads the first `length` bytes of a file into a new {@link BlobHasher}. */
-export async function hashPrefix(handle: BlobFile, length: number): Promise<BlobHasher> {
+export async function hashPrefix(
+  handle: Pick<BlobFile, "read">,
+  length: number,
+): Promise<BlobHasher> {
   const hasher = new BlobHasher();
   await withSpareBuffer(ioBytes, async (buffer) => {
     for (let offset = 0; offset < length; offset += ioBytes) {

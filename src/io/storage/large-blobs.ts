@@ -26,7 +26,7 @@ import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
 import { LargeFiles, largeName } from "./large-files.ts";
 import { LargeJournal } from "./large-journal.ts";
 import { type ClientBlob, PartialFiles } from "./partial-files.ts";
-import { rewriting, tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
+import { recoverPrefix, tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
 import { recipeFiles } from "./recipe.ts";
 
 /** Number of new recipes whose splices are remembered. Other hosts request them within seconds. */
@@ -316,10 +316,9 @@ export class LargeBlobs {
         const message = `only ${storedBytes} bytes of blob ${digest} are stored, so the transfer cannot resume at byte ${offset}`;
         throw new BlobError("BLOB_MISSING", digest, message);
       }
-      const sums = await hashPrefix(
-        this.partials.beginSyncs(blob) ? handle : rewriting(handle),
-        offset,
-      );
+      const sums = await (this.partials.beginSyncs(blob)
+        ? hashPrefix(handle, offset)
+        : recoverPrefix(handle, blob));
       const end = await withSpareBuffer(2 * ioBytes, (buffer) =>
         writeReceived(handle, { blob, sums, buffer }, content),
       );

@@ -3,12 +3,16 @@ import type { Digest } from "../../core/base/index.ts";
 import { isOutOfSpace, writeFully } from "../files/index.ts";
 import { BlobError, DiskFullError, type PartialBlob, StorageError } from "../ports/index.ts";
 import type { BlobFile, BlobHasher } from "./checksums.ts";
+import { hashPrefix } from "./checksums.ts";
 
 /** On a slow link, a block is written after this many milliseconds, full or not: others read the file as it grows. */
 const bufferedMsMax = 200;
 
 /** The disk starts on a file after this many bytes. It would otherwise idle, and then delay all other syncs. */
 const writebackBytes = 16 * 1024 * 1024;
+/** Writes wait once they are this far ahead of the running sync. So only a file's tail can lack a successful one. */
+const aheadBytesMax = 3 * writebackBytes;
+const unsyncedTailBytes = 2 * aheadBytesMax + writebackBytes;
 
 /** Writes blocks in the background, one at a time. A later call throws their errors. */
 class BlockWriter {
@@ -24,7 +28,7 @@ class BlockWriter {
 
   /** Resolves once the previous block is written. */
   async begin(block: Buffer, position: number): Promise<void> {
-    await (this.#hasFailed ? this.settle() : this.#writing);
+    await (this.#hasFailed || this.#unsyncedBytes >= aheadBytesMax ? this.settle() : this.#writing);
     this.#writing = writeFully(this.#handle, [block], position);
     this.#writing.catch(() => undefined);
     this.#unsyncedBytes += block.length;
@@ -100,18 +104,23 @@ export async function writeReceived(
 }
 
 /**
- * Writes back what is read from a file of an earlier attempt. After a failed sync, the kernel keeps pages that the disk
- * lacks, and takes them for clean.
+ * Hashes what an earlier attempt has stored, and writes again what a failed sync may have covered: the kernel keeps such
+ * pages, and takes them for clean. A complete file may have been written in parts, and synced all at once.
  */
-export function rewriting(handle: FileHandle): BlobFile {
-  return {
-    async read(buffer, offset, length, position) {
-      const result = await handle.read(buffer, offset, length, position);
+export async function recoverPrefix(
+  handle: FileHandle,
+  { offset: end, size }: PartialBlob,
+): Promise<BlobHasher> {
+  const syncedBytes = end === size ? 0 : end - unsyncedTailBytes;
+  const read: BlobFile["read"] = async (buffer, offset, length, position) => {
+    const result = await handle.read(buffer, offset, length, position);
+    if (position >= syncedBytes)
       await writeFully(handle, [buffer.subarray(offset, offset + result.bytesRead)], position);
-      return result;
-    },
-    close: () => handle.close(),
+    return result;
   };
+  const sums = await hashPrefix({ read }, end);
+  if (end > 0) await handle.datasync();
+  return sums;
 }
 
 /** Marks an error of the content's source. Without it, a socket error would look like a disk error. */

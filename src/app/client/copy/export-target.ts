@@ -6,12 +6,13 @@ import {
   readdirSync,
   readFileSync,
   readlinkSync,
+  renameSync,
   type Stats,
   symlinkSync,
   unlinkSync,
   writeFileSync,
 } from "node:fs";
-import { type FileHandle, open, rm, writeFile } from "node:fs/promises";
+import { type FileHandle, open, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
@@ -105,21 +106,25 @@ export class Target {
     try {
       await client.large(file, fileSink(handle, partial, onBytes));
       await handle.chmod(this.#modeOfNew(file));
-      await handle.sync().catch(async (error: unknown) => {
-        // A second sync would succeed without the lost pages.
-        await rm(partial, { force: true });
-        throw error;
-      });
       const verified = await handle.stat();
-      this.#destination.requireOwnership();
-      if (lstatIfPresent(partial)?.ino !== verified.ino || verified.size > file.size)
-        throw this.#destination.interferenceError();
-      this.#commit(path, partial, file);
+      // No run resumes this name: after a failed sync, a second one would succeed without the lost pages.
+      const complete = this.#destination.temporary();
+      this.#requireFile(partial, verified.ino, file);
+      renameSync(partial, complete);
+      await handle.sync();
+      this.#requireFile(complete, verified.ino, file);
+      this.#commit(path, complete, file);
     } catch (error) {
       throw withPath(error, this.#directory.pathOf(path));
     } finally {
       await handle.close();
     }
+  }
+
+  #requireFile(path: string, inode: number, { size }: File): void {
+    this.#destination.requireOwnership();
+    const found = lstatIfPresent(path);
+    if (found?.ino !== inode || found.size > size) throw this.#destination.interferenceError();
   }
 
   #commit(path: string, temporary: string, file: File): void {
