@@ -55,6 +55,46 @@ describe("the destination of a download", () => {
     assert.deepEqual(readTexts(at("elsewhere")), {});
   });
 
+  test("a file whose sync has failed is not committed, and no later run adopts it", async (t) => {
+    await publish("unsynced", { large });
+    const run = () =>
+      exportWebRoot({
+        ...open(),
+        trees: ["unsynced"],
+        directory: at("www-u"),
+        stateDirectory: at("state-u"),
+      });
+    const [real, failure] = [fs.fsyncSync, Object.assign(new Error("EIO"), { code: "EIO" })];
+    const failIfLarge = (fd: number): void => {
+      if (fs.fstatSync(fd).size === large.length) throw failure;
+      real(fd);
+    };
+    const handle = await fs.promises.open(at());
+    await handle.close();
+    const sync = t.mock.method(
+      Object.getPrototypeOf(handle),
+      "sync",
+      async function (this: { fd: number }) {
+        failIfLarge(this.fd);
+      },
+    );
+    await assert.rejects(download({ ...open(), target: "unsynced" }, { to: at("got-u") }), /EIO/);
+    assert.ok(!existsSync(at("got-u", scratchName(), sha256Text(large))));
+    sync.mock.restore();
+    await run();
+    writeTexts(at("executable"), { large });
+    fs.chmodSync(at("executable/large"), 0o755);
+    await net().must("publish", at("executable"), "unsynced");
+    t.mock.method(fs, "fsyncSync", failIfLarge);
+    syncBuiltinESMExports();
+    t.after(() => {
+      t.mock.restoreAll();
+      syncBuiltinESMExports();
+    });
+    for (let attempt = 0; attempt < 2; attempt++) await assert.rejects(run(), /EIO/);
+    assert.equal(lstatSync(at("www-u/unsynced/large")).mode & 0o100, 0);
+  });
+
   test("only the verified file is committed, and downloads of one file take turns", async () => {
     await publish("one", { large });
     const partial = at("one", scratchName(), sha256Text(large));

@@ -14,6 +14,7 @@ export {
 } from "./destination.ts";
 export { ExportError } from "./export-error.ts";
 export {
+  copyDurably,
   LocalDirectory,
   lstatIfPresent,
   removeFile,

@@ -160,9 +160,8 @@ function moveAcross(
   removeFile(via);
   try {
     if (stat.isSymbolicLink()) symlinkSync(readlinkSync(source, "buffer"), via);
-    else copyFileSync(source, via, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+    else copyDurably(source, via);
     lutimesSync(via, stat.atime, stat.mtime);
-    if (stat.size > limits.packedBlobBytesMax) syncPath(via);
     const copied = lstatSync(via);
     renameSync(via, to);
     unlinkSync(source);
@@ -170,6 +169,12 @@ function moveAcross(
   } finally {
     removeFile(via);
   }
+}
+
+/** The gate for local copies. Like a download, a large one is synced. No later run may adopt `temporary`. */
+export function copyDurably(source: string, temporary: string): void {
+  copyFileSync(source, temporary, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+  if (lstatSync(temporary).size > limits.packedBlobBytesMax) syncPath(temporary);
 }
 
 /** Removes a scratch file or link, if it exists. */

@@ -1,7 +1,5 @@
 import {
   chmodSync,
-  constants,
-  copyFileSync,
   existsSync,
   linkSync,
   lstatSync,
@@ -14,7 +12,7 @@ import {
 import { join } from "node:path";
 import { codeOf, hasCode } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { removeFile } from "../directory/index.ts";
+import { copyDurably, removeFile } from "../directory/index.ts";
 import { scratchName } from "../local/index.ts";
 import { contentKey } from "./ledger.ts";
 import { type ExportedTree, findCopy, readContentKey } from "./stored-files.ts";
@@ -61,15 +59,17 @@ export class StagingArea {
     const left = lstatSync(staged, { throwIfNoEntry: false });
     if (copy === undefined && left && (await readContentKey(staged, left)) === content) return true;
     removeFile(staged);
-    if (copy !== undefined) {
-      linkOrCopy(copy, staged);
-      return true;
+    const source =
+      copy ?? findCopy(this.#tree, contentKey({ ...file, executable: !file.executable }));
+    if (source === undefined) return false;
+    const temporary = this.temporary();
+    if (source === copy) linkOrCopy(source, temporary);
+    else {
+      copyDurably(source, temporary);
+      const mode = statSync(temporary).mode & 0o666;
+      chmodSync(temporary, file.executable ? mode | ((mode & 0o444) >> 2) : mode);
     }
-    const otherMode = findCopy(this.#tree, contentKey({ ...file, executable: !file.executable }));
-    if (otherMode === undefined) return false;
-    copyFileSync(otherMode, staged, constants.COPYFILE_FICLONE);
-    const mode = statSync(staged).mode & 0o666;
-    chmodSync(staged, file.executable ? mode | ((mode & 0o444) >> 2) : mode);
+    renameSync(temporary, staged);
     return true;
   }
 
@@ -89,7 +89,7 @@ export function linkOrCopy(source: string, destination: string): void {
     linkSync(source, destination);
   } catch (error) {
     if (!/^(EMLINK|EXDEV|EPERM|ENOTSUP|ENOSYS)$/.test(codeOf(error))) throw error;
-    copyFileSync(source, destination, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL);
+    copyDurably(source, destination);
   }
 }
 
