@@ -133,6 +133,8 @@ export interface StateStore {
 
 /** Bytes to add to a large blob that is not complete yet. */
 export interface PartialBlob {
+  /** Whether the caller has just supplied the partial file. It is then not written again, which would undo a reflink. */
+  readonly isAdopted?: boolean;
   readonly digest: Digest;
   readonly size: number;
   /** Position of the first new byte in the blob. */

@@ -316,7 +316,7 @@ export class LargeBlobs {
         const message = `only ${storedBytes} bytes of blob ${digest} are stored, so the transfer cannot resume at byte ${offset}`;
         throw new BlobError("BLOB_MISSING", digest, message);
       }
-      const sums = await (this.partials.beginSyncs(blob)
+      const sums = await (this.partials.beginSyncs(blob) || blob.isAdopted
         ? hashPrefix(handle, offset)
         : recoverPrefix(handle, blob));
       const end = await withSpareBuffer(2 * ioBytes, (buffer) =>

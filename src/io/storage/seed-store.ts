@@ -107,7 +107,7 @@ export class SeedStore {
 
   /** Renames a seed to a partial file that lacks no byte, so a reflink stays one. */
   async #moveLarge(store: BlobStore, blob: SizedBlob): Promise<void> {
-    const partial = { ...blob, offset: blob.size, by: "seed" };
+    const partial = { ...blob, isAdopted: true, offset: blob.size, by: "seed" };
     try {
       await rename(this.#path(blob.digest), new PartialFiles(this.#blobsDirectory).path(partial));
     } catch (error) {
