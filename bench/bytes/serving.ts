@@ -45,9 +45,9 @@ async function load({ url, pids }: Setup, script: string, seconds: number) {
   return { cpuSPerGB: own + proxy, proxy, gbitS: (8 * gigabytes) / seconds };
 }
 
-/** The servers take turns. The first round only warms them up. */
+/** The servers take turns. The first three rounds only warm them up. */
 async function compare(rig: Rig, setups: readonly Setup[]): Promise<void> {
-  const [rounds, wallS] = rig.isSmall ? [1, 1] : [4, 4];
+  const [rounds, wallS] = rig.isSmall ? [1, 1] : [6, 4];
   const script = join(rig.net.directory, "paths.lua");
   const cached = rig.packages.filter(({ size }) => size < 100e6).slice(0, 1500);
   await writeFile(

@@ -23,6 +23,7 @@ import {
   type LmdbStateStore,
   openBlobStore,
   openStateStore,
+  SeedStore,
 } from "../../../src/io/storage/index.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
 import { onLinux } from "../../support/scope.ts";
@@ -149,6 +150,18 @@ describe("blob store", () => {
       writes.mock.calls.slice(0, 2).map((call: { arguments: unknown[] }) => call.arguments[1]),
       [0, 1000],
     );
+  });
+
+  test("a seed is adopted without a write, so that a reflink stays one", async (t) => {
+    const blob = { digest: digestOf(large), size: large.length };
+    const seeds = new SeedStore(directory);
+    await writeFile(join(directory, "copy"), large);
+    await seeds.add(join(directory, "copy"), blob);
+    const handle = await open(directory);
+    const writes = t.mock.method(Object.getPrototypeOf(handle), "writev");
+    await handle.close();
+    await seeds.moveInto(store, [blob]);
+    assert.deepEqual([store.has(blob.digest), writes.mock.callCount()], [true, 0]);
   });
 
   test("hostile file names in a bucket touch nothing outside the store's directory", async () => {
