@@ -181,7 +181,7 @@ Version: ${version}
 Architecture: ${arch}
 Maintainer: ${maintainer}
 Installed-Size: ${kibibytes}
-Depends: adduser, libc6 (>= 2.34), libgcc-s1 (>= 3.4), libstdc++6 (>= 11)
+Depends: adduser, libc6 (>= 2.34), libgcc-s1 (>= 4.2), libstdc++6 (>= 11)
 Recommends: bzip2, ca-certificates, git, gpgv, rsync, xz-utils, zstd
 Section: net
 Priority: optional

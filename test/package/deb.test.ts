@@ -106,7 +106,7 @@ describe("the Debian package", () => {
     const binaries = readdirSync(join(source, "usr/lib/smalti"), { recursive: true })
       .map((name) => join(source, "usr/lib/smalti", String(name)))
       .filter((path) => /[/.]node$/.test(path));
-    assert.equal(binaries.length, 4, "Node, LMDB, libsodium and file locks");
+    assert.equal(binaries.length, 5, "Node, LMDB, CRC-32, libsodium and file locks");
     const needed = await must("dpkg-shlibdeps", ["-O", ...binaries], minutes(1), source);
     const depends = await must("dpkg-deb", ["--field", deb, "Depends"], minutes(1));
     assert.equal(depends, needed.replace("shlibs:Depends=", "adduser, "));

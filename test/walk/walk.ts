@@ -3,8 +3,9 @@ import { BroadcastReader } from "../../src/app/client/broadcast/index.ts";
 import { Prng, protocolVersions } from "../../src/core/base/index.ts";
 import { until } from "../support/until.ts";
 import { compareFiles } from "./files.ts";
+import { assertIntact } from "./intact.ts";
 import { assertNobodyFramed, assertNotBackdated, assertWithheld } from "./invariants.ts";
-import { isShareLie, type Lie, mayLackPast } from "./model.ts";
+import { isShareLie, type Lie } from "./model.ts";
 import { Observer } from "./observer.ts";
 import { assertOutagesNamed } from "./outages.ts";
 import { assertSecrecy } from "./secrecy.ts";
@@ -104,7 +105,7 @@ async function checkEach(world: World): Promise<void> {
   await assertOutagesNamed(world);
   for (const host of kept) {
     if (host.isRunning) await host.kill();
-    if (!mayLackPast(world.model, host.name)) await world.run(["fsck", "--home", host.home]);
+    await assertIntact(world, host);
   }
 }
 

@@ -103,6 +103,6 @@ describe("hashing large files", () => {
       return run.mock.calls.map(({ arguments: [, options] }) => options?.name);
     };
     assert.deepEqual(await tasks("a"), ["hashChunks", "hashChunks"]);
-    assert.deepEqual(await tasks("b"), ["hashFile", "hashFile"]);
+    assert.deepEqual(await tasks("b"), ["hashFileSync", "hashFileSync"]);
   });
 });

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
-import { anyWriter, isCalm, mayLackPast, mayLie } from "../model.ts";
+import { assertIntact } from "../intact.ts";
+import { anyWriter, isCalm, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
 import { statusOf, type World } from "../world.ts";
 
@@ -142,8 +143,7 @@ export const accidents = {
       const name = anyWriter(world.model, random);
       world.typed.push(`kill ${name}`);
       await stop(world, name);
-      if (!mayLackPast(world.model, name))
-        await world.run(["fsck", "--home", world.host(name).home]);
+      await assertIntact(world, world.host(name));
       await start(world, name);
     },
   },

@@ -7,6 +7,7 @@ import { defined, type Prng } from "../../../src/core/base/index.ts";
 import { decodeHeightRecord, stateKeys } from "../../../src/core/mirror/index.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { largePath } from "../../support/storage/large-files.ts";
+import { assertIntact } from "../intact.ts";
 import { assertErased } from "../invariants.ts";
 import { anyWriter, isCalm, type Model, mayLackPast, type TreeFile } from "../model.ts";
 import { readableFiles, wasTakenDown } from "../notices.ts";
@@ -46,10 +47,6 @@ async function fsck(
   ...options: readonly string[]
 ): Promise<FsckReport> {
   return JSON.parse(await world.run(["fsck", "--home", home, "-o", "json", ...options]));
-}
-
-async function assertIntact(world: World, host: WalkHost): Promise<void> {
-  if (!mayLackPast(world.model, host.name)) await fsck(world, host);
 }
 
 /** Restarts hosts in turn with a short retention. It never grows, since no host may have the content for that. */

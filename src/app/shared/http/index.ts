@@ -24,7 +24,6 @@ export {
   type BlobItem,
   BlobStreamReader,
   frameOf,
-  itemHeaderBytes,
   writeItemHeader,
 } from "./blob-stream.ts";
 export { borrowPieces, freeBuffer } from "./borrowed-buffers.ts";
