@@ -50,6 +50,8 @@ const kinds: readonly Kind[] = [
       "If-Modified-Since": (name === "nginx" ? statSync(file).mtime : new Date()).toUTCString(),
     }),
   },
+  whole,
+  { ...whole, task: "cold files, warmed up" },
 ];
 
 /** Starts a program that prints its port. */

@@ -26,7 +26,7 @@ export async function runHost(
   let running: Promise<undefined> | undefined;
   const config = await loadConfig(home);
   deferOptimisationInReader(config);
-  tuneHeapGrowth(config);
+  tuneHeapGrowth();
   do {
     const node = await startNodeWithPorts(home, (await faultyPorts(home)) ?? defaultPorts);
     running ??= task(node).then(() => stop);

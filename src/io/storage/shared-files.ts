@@ -16,6 +16,7 @@ export class SharedFiles implements SharedBlobs {
   readonly #openShards = new Set<string>();
   #expanding: Promise<void> | undefined;
   #isClosed = false;
+  #retryAtMs = 0;
 
   constructor(large: LargeBlobs, expand: (blob: SizedBlob) => Promise<void>) {
     this.#large = large;
@@ -50,10 +51,13 @@ export class SharedFiles implements SharedBlobs {
   }
 
   async #tryExpand(blob: SizedBlob): Promise<void> {
+    const startMs = performance.now();
+    if (startMs < this.#retryAtMs) return;
     try {
       if (this.#large.budget.availableBytes > 2 * blob.size) await this.#expand(blob);
     } catch {
-      // The recipe stays, and a later request tries again.
+      // The recipe stays, and a later request tries again. Failures take at most 1 % of the time.
+      this.#retryAtMs = startMs + 100 * (performance.now() - startMs);
     }
   }
 

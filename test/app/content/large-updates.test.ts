@@ -56,7 +56,7 @@ test("a heap is collected early while it is large, and a writer's late while it 
     spaceOf("old_space", oldMiB),
   ]);
   const set = t.mock.method(v8, "setFlagsFromString", () => undefined);
-  tuneHeapGrowth({ role: "writer" });
+  tuneHeapGrowth();
   const percents = [18, 60, 70, 40, 18].map((mib) => {
     oldMiB = mib;
     t.mock.timers.tick(1000);
@@ -70,7 +70,7 @@ test("a large heap is collected long before it has grown fourfold", whenAll, asy
     import { getHeapStatistics } from "node:v8";
     import { setTimeout } from "node:timers/promises";
     import { tuneHeapGrowth } from ${JSON.stringify(import.meta.resolve("../../../src/cli/hosts/heap-growth.js"))};
-    tuneHeapGrowth({ role: "writer" });
+    tuneHeapGrowth();
     const parts = Array.from({ length: 12_000 }, () => Array(1000).fill(0));
     // Timers run in their order, so it has looked at the heap by then.
     await setTimeout(1500);

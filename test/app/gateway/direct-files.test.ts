@@ -138,6 +138,21 @@ test("cold, partial and conditional requests need neither Node's parser nor the 
   assert.deepEqual(counts, { parsed: 3, routed: 0 });
 });
 
+test("a large file needs the framework only to name the client, or to report an error", async (t) => {
+  const { talk, counts } = await serve(t);
+  assert.match(await talk(viaNode, get("/t/large") + last), /\r\n\r\nx{131073}HTTP/);
+  assert.equal(counts.routed, 0);
+  await talk(viaNode, get("/t/large", "X-Forwarded-For: 192.0.2.1") + last);
+  assert.equal(counts.routed, 1);
+  const damaged = await serve(t, ({ blobs }) => ({
+    blobs: { ...blobs, lend: () => assert.fail("unreadable") },
+  }));
+  assert.match(
+    await damaged.talk(viaNode, get("/t/large") + last),
+    /^HTTP\/1.1 503.*BLOB_CORRUPT/s,
+  );
+});
+
 test("the URL of a mirror may have characters that a header cannot carry", async (t) => {
   // The low bytes of these two are CR and LF.
   const mirrors = ["https://other.example/\u010d\u010a"];

@@ -145,7 +145,9 @@ export const unexpectedPath = (path: string): Mismatch => ({
 const cachedResultsMax = 64;
 
 /** Memoises `load` for the most recently loaded names. */
-export function memoise<T>(load: (name: string) => Promise<T>): (name: string) => Promise<T> {
+export function cacheDownloads<T>(
+  load: (name: string) => Promise<T>,
+): (name: string) => Promise<T> {
   const cache = new BoundedMap<string, Promise<T>>(cachedResultsMax, "oldest");
   return (name) => {
     const result = cache.get(name) ?? load(name);

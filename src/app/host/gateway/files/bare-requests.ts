@@ -140,7 +140,7 @@ class BareConnection {
     const cached = request.isUnconditional ? cache.rawResponse(url) : undefined;
     // A cache may keep the URL, and a substring would keep all the text that was read with it.
     const response = cached ?? cache.directResponse(Buffer.from(url).toString(), request);
-    if (response === undefined) return false;
+    if (response === undefined || "readInto" in response) return false;
     if (this.#fields === undefined) this.#keepAlive();
     [this.#fields, this.#request] = [fields, request];
     if (response instanceof Promise) void this.#sendLater(response, text, url);

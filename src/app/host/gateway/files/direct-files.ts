@@ -12,6 +12,7 @@ import { isProxySending, redirectHeaders, redirectStatus } from "./proxy-redirec
 import { rewriteKindFor } from "./rewritten-files.ts";
 import { asBuffer, parseRange, readSmall } from "./send-blob.ts";
 import { StoredNodes } from "./stored-nodes.ts";
+import type { ReadInto } from "./stream-response.ts";
 import type { TreeHost } from "./tree-host.ts";
 import { resolvePath, type TreeLocation } from "./tree-location.ts";
 import { isWithheldAnywhere } from "./withheld.ts";
@@ -23,6 +24,8 @@ export interface DirectResponse {
   readonly headers: string[];
   readonly digest: Digest;
   readonly body?: Buffer;
+  /** Reads a large body. */
+  readonly readInto?: ReadInto;
   /** What a proxy sends in its place. */
   readonly proxied?: { readonly status: number; readonly bytes: number };
 }
@@ -66,7 +69,7 @@ const plainPath = /^\/[A-Za-z0-9][^?#]*$/;
 
 /**
  * Builds the usual responses for files without the framework, which takes most of the time of a small one. They equal
- * those of `tree-routes.ts`, which keeps every other case: directories, past heights, large bodies and errors.
+ * those of `tree-routes.ts`, which keeps every other case: directories, past heights and errors.
  */
 export class DirectFiles {
   readonly #host: TreeHost;
@@ -111,7 +114,6 @@ export class DirectFiles {
 
   #respondWith({ file, fields, common }: DescribedFile, request: PlainRequest): DirectOutcome {
     const { digest, size } = file;
-    const canSend = size <= limits.packedBlobBytesMax || isProxySending(this.#host, request.fields);
     const { etag = "", "last-modified": changed = "", "content-type": type = "" } = fields;
     // The order's time may be ahead of this host's.
     if (capAtNow(changed) !== changed) return undefined;
@@ -119,7 +121,7 @@ export class DirectFiles {
     if (!request.isUnconditional && isFresh(request.fields, { etag, lastModified: changed }))
       return { status: 304, headers, digest };
     const range = parseRange(request.fields, { etag, lastModified: fields["last-modified"], size });
-    if (!canSend || range === "unsatisfiable") return undefined;
+    if (range === "unsatisfiable") return undefined;
     const { start, end } = range ?? { start: 0, end: size };
     headers.push("content-type", type, "content-length", String(end - start));
     if (range !== undefined) headers.push("content-range", `bytes ${start}-${end - 1}/${size}`);
@@ -133,6 +135,11 @@ export class DirectFiles {
   ): DirectOutcome {
     const { digest, size } = blob;
     if (size <= limits.packedBlobBytesMax) return this.#withBody(response, { start, end });
+    if (!isProxySending(this.#host, request.fields)) {
+      const { blobs } = this.#host;
+      const readInto: ReadInto = (room) => blobs.lend(digest, { start, end, room, mayBlock: true });
+      return { status: response.status, headers: response.headers, digest, readInto };
+    }
     const proxied = { status: response.status, bytes: end - start };
     return redirectHeaders(this.#host, request.fields, {
       ...response,

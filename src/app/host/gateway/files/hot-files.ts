@@ -15,6 +15,7 @@ import {
 import type { DirectOutcome } from "./direct-files.ts";
 import { DirectFiles, type DirectResponse } from "./direct-files.ts";
 import { type PlainRequest, readPlainRequest } from "./plain-requests.ts";
+import { sendDirectly } from "./stream-response.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 import { isWithheldAnywhere } from "./withheld.ts";
 
@@ -97,6 +98,9 @@ export class HotFiles implements FastResponses {
     if (direct instanceof Promise) {
       notePending(socket, response);
       void direct.then(send);
+    } else if (direct.readInto !== undefined) {
+      notePending(socket, response);
+      void sendDirectly(response, direct, direct.readInto).then((isSent) => isSent || passOn());
     } else send(direct);
     return true;
   }

@@ -1,4 +1,4 @@
-import type { OutgoingHttpHeaders } from "node:http";
+import type { OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { CodedError, limits } from "../../../../core/base/index.ts";
 import { withSpareBuffer } from "../../../../io/files/index.ts";
@@ -8,19 +8,36 @@ import type { Flow } from "../limits/outflow.ts";
 import { outflow } from "../limits/outflow.ts";
 
 type Piece = IteratorResult<Uint8Array>;
+type Write = (piece: Uint8Array) => Promise<void>;
+/** Reads content from the disk, one piece after another into the same buffer. */
+export type ReadInto = (buffer: Buffer) => AsyncGenerator<Uint8Array>;
+
+/** A response with or without the framework. */
+interface Target {
+  readonly raw: ServerResponse;
+  /** Sends the headers, and returns the function that writes the body. */
+  start(write: Write): Write;
+}
+
+function targetOf(reply: FastifyReply): Target {
+  const start = (write: Write): Write => {
+    reply.hijack();
+    reply.raw.writeHead(reply.statusCode, reply.getHeaders() as OutgoingHttpHeaders);
+    return pacedWriter(reply, write);
+  };
+  return { raw: reply.raw, start };
+}
 
 /**
  * Streams borrowed buffers. With `isAhead`, it reads the next while the kernel takes the current one. Throws if the first piece
  * cannot be read. A later error closes the connection, so that the client does not mistake a part for the whole.
  */
 async function streamResponse(
-  reply: FastifyReply,
+  { raw, start }: Target,
   { next, close }: { readonly next: () => Promise<Piece>; readonly close: () => Promise<unknown> },
   flow: Pick<Flow, "onProgress"> & { readonly isAhead: boolean },
-): Promise<FastifyReply> {
+): Promise<void> {
   const first = await next();
-  reply.hijack();
-  const { raw } = reply;
   const writeNow = (piece: Uint8Array): Promise<void> =>
     new Promise((resolve, reject) => {
       const onClose = (): void =>
@@ -32,9 +49,8 @@ async function streamResponse(
         else resolve();
       });
     });
-  const write = pacedWriter(reply, writeNow);
   try {
-    raw.writeHead(reply.statusCode, reply.getHeaders() as OutgoingHttpHeaders);
+    const write = start(writeNow);
     for (let piece = first; piece.done !== true; flow.onProgress()) {
       const sent = write(piece.value);
       if (flow.isAhead) [, piece] = await Promise.all([sent, next()]);
@@ -46,7 +62,39 @@ async function streamResponse(
   } finally {
     await close();
   }
-  return reply;
+}
+
+function streamFromDisk(target: Target, flow: Flow, readInto: ReadInto): Promise<void> {
+  return withSpareBuffer(flow.bufferBytes, (buffer) => {
+    const pieces = readInto(buffer);
+    const source = {
+      next: () => outflow.queueRead(() => pieces.next()),
+      close: () => pieces.return(undefined),
+    };
+    return streamResponse(target, source, { onProgress: flow.onProgress, isAhead: false });
+  }).finally(flow.release);
+}
+
+/** Like {@link sendThroughBuffer}, without the framework. Returns false if it has sent nothing. Never rejects. */
+export async function sendDirectly(
+  raw: ServerResponse,
+  { status, headers }: { readonly status: number; readonly headers: string[] },
+  readInto: ReadInto,
+): Promise<boolean> {
+  const { req: request } = raw;
+  const ip = request.socket.remoteAddress;
+  // Only the framework knows which proxies may name the client.
+  if (ip === undefined || "x-forwarded-for" in request.headers) return false;
+  const flow = enterFlow({ ip, raw: request }, { raw }, "buffer");
+  if (flow === undefined) return false;
+  const start = (write: Write): Write => {
+    raw.writeHead(status, headers);
+    return write;
+  };
+  return streamFromDisk({ raw, start }, flow, readInto).then(
+    () => true,
+    () => raw.headersSent || raw.destroyed,
+  );
 }
 
 /**
@@ -56,18 +104,11 @@ async function streamResponse(
 export async function sendThroughBuffer(
   request: FastifyRequest,
   reply: FastifyReply,
-  readInto: (buffer: Buffer) => AsyncGenerator<Uint8Array>,
+  readInto: ReadInto,
 ): Promise<FastifyReply> {
   const flow = enterFlow(request, reply, "buffer");
   if (flow === undefined) return refuseFlow(reply);
-  await withSpareBuffer(flow.bufferBytes, async (buffer) => {
-    const pieces = readInto(buffer);
-    const source = {
-      next: () => outflow.queueRead(() => pieces.next()),
-      close: () => pieces.return(undefined),
-    };
-    await streamResponse(reply, source, { ...flow, isAhead: false });
-  }).finally(flow.release);
+  await streamFromDisk(targetOf(reply), flow, readInto);
   return reply;
 }
 
@@ -82,5 +123,6 @@ export async function sendFromUpstream(
   const isAhead = flow.bufferBytes >= limits.blobChunkBytes;
   const pieces = open({ isAhead });
   const source = { next: () => pieces.next(), close: () => pieces.return(undefined) };
-  return streamResponse(reply, source, { ...flow, isAhead }).finally(flow.release);
+  await streamResponse(targetOf(reply), source, { ...flow, isAhead }).finally(flow.release);
+  return reply;
 }

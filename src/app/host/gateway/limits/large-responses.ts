@@ -11,8 +11,8 @@ import { type Flow, outflow } from "./outflow.ts";
  * is free. `bufferedBytes` is how much of the response is in memory from the start.
  */
 export function enterFlow(
-  request: FastifyRequest,
-  { raw }: FastifyReply,
+  request: Pick<FastifyRequest, "ip" | "raw">,
+  { raw }: Pick<FastifyReply, "raw">,
   bufferedBytes: number | "buffer" = 0,
 ): Flow | undefined {
   // The response may be queued behind another one on its connection. Destroying only the response would free nothing.

@@ -6,11 +6,11 @@ import type { PublishedFiles } from "../published-files.ts";
 import type { Absence, FetchedPackage, RegistryPackage } from "../source.ts";
 import {
   type Claim,
+  cacheDownloads,
   contentMismatch,
   forEachFailFast,
   type ImportProgress,
   type Mismatch,
-  memoise,
   missingAtSource,
   recordingFault,
   reportPackage,
@@ -146,7 +146,7 @@ export class NpmSource implements Source {
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
     const web = new ArchiveClient(this.#guard);
     const mismatches: Mismatch[] = [];
-    const getPackument = memoise((name) => this.#fetchPackument(web, name));
+    const getPackument = cacheDownloads((name) => this.#fetchPackument(web, name));
     try {
       await forEachFailFast(claims, concurrentRequestsMax, async (claim) => {
         const [, name = "", rest = ""] = /^(.+?)\/(index\.json|-\/[^/]+)$/.exec(claim.path) ?? [];

@@ -8,11 +8,11 @@ import type { PublishedFiles } from "../published-files.ts";
 import type { Absence, RegistryPackage } from "../source.ts";
 import {
   type Claim,
+  cacheDownloads,
   contentMismatch,
   forEachFailFast,
   type ImportProgress,
   type Mismatch,
-  memoise,
   missingAtSource,
   recordingFault,
   reportPackage,
@@ -157,7 +157,7 @@ export class PypiSource implements Source {
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
     const web = new ArchiveClient(this.#guard);
     const mismatches: Mismatch[] = [];
-    const getPage = memoise((name) => this.#fetchProjectPage(web, name));
+    const getPage = cacheDownloads((name) => this.#fetchProjectPage(web, name));
     try {
       await forEachFailFast(claims, concurrentRequestsMax, async (claim) => {
         const [, kind, name = "", file = ""] =
