@@ -12,7 +12,7 @@ import { FaultyMirror, type MirrorFault, mirrorFaults } from "../support/http/fa
 import { isLong, isQuick, whenAll } from "../support/scope.ts";
 import { needing, needTools } from "../support/tools.ts";
 
-const table = fileURLToPath(new URL("../../../docs/guides/clients.md", import.meta.url));
+const table = fileURLToPath(new URL("../../../docs/reference/clients.md", import.meta.url));
 
 type Row = Record<MirrorFault, { direct: Got; light: Got }>;
 
@@ -122,7 +122,7 @@ describe("real, unmodified clients", () => {
     });
 
   if (isLong)
-    test("docs/guides/clients.md matches the results", async () => {
+    test("docs/reference/clients.md matches the results", async () => {
       const page = pageOf(rows);
       if (process.env["UPDATE"] !== undefined) await writeFile(table, page);
       assert.equal(

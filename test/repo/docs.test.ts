@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -132,24 +132,46 @@ test("docs/spec/wire.md describes every message", () => {
   assert.deepEqual(new Set(documented), new Set(codes));
 });
 
-test("links between documents point to existing files", () => {
-  const pages = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md"];
-  const walk = (directory: string): void => {
-    for (const name of readdirSync(join(root, directory))) {
-      const path = join(directory, name);
-      if (statSync(join(root, path)).isDirectory()) walk(path);
-      else if (name.endsWith(".md")) pages.push(path);
-    }
-  };
-  walk("docs");
-  for (const page of pages) {
-    for (const [, target] of readFileSync(join(root, page), "utf8").matchAll(
-      /\]\(([^)#]+)[^)]*\)/g,
-    )) {
-      if (target === undefined || /^https?:/.test(target)) continue;
-      assert.doesNotThrow(() => statSync(join(root, page, "..", target)), `${page} → ${target}`);
-    }
-  }
+const read = (page: string): string => readFileSync(join(root, page), "utf8");
+const manual = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" })
+  .filter((name) => name.endsWith(".md"))
+  .map((name) => join("docs", name));
+
+function linksOf(page: string) {
+  return [...read(page).matchAll(/\]\((?!https?:)([^)#]*)#?([^)]*)\)/g)].map(
+    ([, file, anchor]) => ({
+      target: file ? join(page, "..", file) : page,
+      anchor,
+    }),
+  );
+}
+
+function anchorsOf(page: string) {
+  return (read(page).match(/(?<=^#+ ).*/gm) ?? []).map((heading) =>
+    heading
+      .toLowerCase()
+      .replaceAll(/[^\p{L}\d _-]/gu, "")
+      .replaceAll(" ", "-"),
+  );
+}
+
+test("links between documents point to existing files and headings", () => {
+  const top = readdirSync(root).filter((name) => name.endsWith(".md"));
+  const broken = [...top, "bench/README.md", ...manual].flatMap((page) =>
+    linksOf(page)
+      .filter(
+        ({ target, anchor }) =>
+          !existsSync(join(root, target)) || (anchor && !anchorsOf(target).includes(anchor)),
+      )
+      .map(({ target, anchor }) => `${page} → ${target}#${anchor}`),
+  );
+  assert.deepEqual(broken, []);
+});
+
+test("the table of contents links to every page", () => {
+  const links = ["docs/README.md", "docs/decisions/README.md"].flatMap(linksOf);
+  const unlisted = manual.filter((page) => !links.some(({ target }) => target === page));
+  assert.deepEqual(unlisted, ["docs/README.md"]);
 });
 
 test("every test that docs/internals/liveness.md cites exists", () => {

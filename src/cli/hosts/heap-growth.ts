@@ -11,7 +11,7 @@ const growthPercent = { large: 40, small: 200 };
 /** The newest version of V8 that is known to have the flag. */
 const newestTestedV8 = 14;
 
-/** Makes V8 collect a large heap early, and a small one late (`docs/decisions/55-heap-growth.md`). */
+/** Makes V8 collect a large heap early, and a small one late (`docs/decisions/51-cold-code.md`). */
 export function tuneHeapGrowth(): void {
   if (Number.parseInt(process.versions.v8, 10) > newestTestedV8) return;
   const { getHeapSpaceStatistics, setFlagsFromString } = process.getBuiltinModule("node:v8");

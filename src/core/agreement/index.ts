@@ -1,6 +1,6 @@
 /**
  * Synchronous Byzantine agreement for ceremonies that have no running network yet, such as the genesis ceremony
- * (`docs/concepts/genesis.md`). All participants agree on the value of each of them, in rounds of signed messages
+ * (`docs/spec/genesis.md`). All participants agree on the value of each of them, in rounds of signed messages
  * (interactive consistency, after Dolev and Strong).
  *
  * Read `participant.ts` first. `messages.ts` has the message formats and their signatures.

@@ -15,7 +15,7 @@ const retryInlineAfter = 1024;
 /**
  * A file of a record log or guard. While the disk is fast, it writes and syncs small amounts synchronously: a host
  * waits for each sync anyway, and two round trips through the thread pool take longer than the disk. Large writes and
- * slow disks use the pool, so that they do not block the event loop.
+ * slow disks use the pool, so that they do not block the event loop. `O_DSYNC` and preallocation gain nothing on ext4.
  *
  * A sync or truncation succeeds only if the path still names this file. Otherwise a restart would not see it.
  */

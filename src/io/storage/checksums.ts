@@ -23,7 +23,10 @@ export interface BlobFile {
   close(): Promise<void>;
 }
 
-/** Computes the SHA-256 of a blob and the CRC-32 of each of its chunks incrementally. */
+/**
+ * Computes the SHA-256 of a blob and the CRC-32 of each of its chunks in one pass. The checksums need only detect disk
+ * errors: an attacker who can alter a blob can alter them too.
+ */
 export class BlobHasher {
   readonly #sha256 = createHash("sha256");
   /** Bound: one number per chunk of a blob that is being received. */

@@ -5,7 +5,7 @@ import { detachView } from "../../core/base/index.ts";
 /** Memory overhead of an entry, in bytes. */
 const entryBytes = 512;
 
-/** A cache of small blobs that were read and verified. It evicts the least recently used ones. */
+/** A cache of small blobs that were read and verified. While one is here, damage to it on the disk goes unnoticed. */
 export class RecentBlobs {
   readonly #blobs: LRUCache<Digest, Uint8Array>;
 

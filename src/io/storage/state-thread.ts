@@ -14,7 +14,11 @@ const entriesPerMessage = 1024;
  */
 const idleMs = 5000;
 
-/** A worker thread that writes many entries in one transaction. It exits after it has been idle for a while. */
+/**
+ * A worker thread that writes many entries in one transaction, which would block the event loop for seconds. A batch must
+ * be atomic: `lmdb`'s queued writes use several transactions, and its asynchronous ones hang if other work intervenes.
+ * The thread exits after it has been idle for a while.
+ */
 export class WritingThread {
   readonly #directory: string;
   readonly #options: StateStoreOptions;

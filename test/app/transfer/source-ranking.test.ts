@@ -18,7 +18,7 @@ function play(receiver: keyof typeof policies, events: string): SourceRanking {
   return ranking;
 }
 
-// The section "Slow sources" of docs/concepts/readers.md: the limits of source a.
+// The section "Slow sources" of docs/spec/replication.md: the limits of source a.
 const limits: readonly [keyof typeof policies, string, Attempt, kBps: number, lagMs: number][] = [
   ["client", "", {}, 64, 1000],
   ["client", "b slow", {}, 64, 1000],

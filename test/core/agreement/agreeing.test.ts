@@ -92,7 +92,7 @@ test("all honest participants agree on every value, whatever up to f others do",
         assert.ok(round <= Math.floor((n - 1) / 3) + 3, name);
         assert.equal(run(n, cheaters, seed, "silent").round, 2, "silent ones cost no time");
       }
-  // docs/concepts/genesis.md shows these.
+  // docs/spec/genesis.md shows these.
   const worst = { "4/0": 2, "4/1": 4, "7/0": 2, "7/1": 5, "7/2": 5 };
   assert.deepEqual(Object.fromEntries(most), {
     ...worst,

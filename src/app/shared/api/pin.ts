@@ -1,6 +1,9 @@
 import { parseTime } from "./time-text.ts";
 
-/** The tree whose files name heights: `snapshots/NAME` holds a height in decimal digits. */
+/**
+ * The tree whose files name heights: `snapshots/NAME` holds a height in decimal digits. As files, names get ordering,
+ * access control, proofs and history without rules of their own.
+ */
 export const snapshotsTree = "snapshots";
 
 /** What follows the `@` in the first segment of a URL. */

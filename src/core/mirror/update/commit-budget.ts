@@ -11,7 +11,8 @@ const none: Usage = { bytes: 0, changes: 0 };
 /**
  * Bounds what one commit publishes: per publisher as much as the longest change list may hold, and twice that in total.
  * A commit executes as a whole, in memory. A publisher that accumulates updates for one commit delays only its own:
- * those beyond the bound are refused as `busy`.
+ * those beyond the bound are refused as `busy`. A queue would need rounds of its own in an idle network, and under a
+ * limit on pending updates one honest list of the maximum size would lock out all others.
  */
 export class PublishingBudget {
   /** Bound: one entry per publisher with updates in the batch. */
