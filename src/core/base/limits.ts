@@ -239,8 +239,12 @@ export const limits = {
   httpWaitersMax: 1024,
   /** Large responses (over 128 KiB, or many small files) in progress; beyond the first 128, a download from the disk counts a quarter. One more aborts a stalled one, or gets a 503. */
   httpFlowsMax: 1024,
-  /** Requests of one connection that are processed at once. The host stops reading from it meanwhile. */
+  /** Pipelined requests that the fast path serves without yielding. Further ones wait. */
   httpPipelinedMax: 64,
+  /** Unanswered requests of one connection. One more closes it. */
+  httpPipelineLengthMax: 1024,
+  /** Estimated memory of all pipelined requests that wait. More closes a connection of the address that has the most. */
+  httpPipelinedBytesMax: 100_663_296,
   /** Connections of one client (IPv4 address or IPv6 /64) whose request is queued. One more gets a 503. */
   httpQueuedPerClientMax: 2048,
   /** Message in an error response from another host, in bytes. The rest is truncated. */

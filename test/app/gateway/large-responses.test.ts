@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { test } from "node:test";
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
@@ -22,10 +21,13 @@ test("unread long responses are bounded, and release their slots once the client
     });
   });
   const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
-  const greedy = connect(port, "127.0.0.1").pause();
-  const [accepted] = (await once(server.server, "connection")) as [Socket];
+  const closed: Promise<unknown>[] = [];
+  server.server.on("connection", (socket: Socket) => {
+    if (closed.length < atOnce) closed.push(new Promise((done) => socket.once("close", done)));
+  });
+  const greedy = Array.from({ length: atOnce }, () => connect(port, "127.0.0.1").pause());
   try {
-    greedy.write(request.repeat(atOnce));
+    for (const socket of greedy) socket.write(request);
     await all;
     const refused = await fetch(`http://127.0.0.1:${port}/`);
     assert.equal(refused.status, 503);
@@ -37,15 +39,15 @@ test("unread long responses are bounded, and release their slots once the client
       String(page.length),
       "a HEAD request takes no place",
     );
-    greedy.destroy();
-    await new Promise((closed) => accepted.once("close", closed));
+    for (const socket of greedy) socket.destroy();
+    await Promise.all(closed);
     const answers = await Promise.all([1, 2].map(() => fetch(`http://127.0.0.1:${port}/`)));
     for (const { status, body } of answers) {
       assert.equal(status, 200);
       await body?.cancel();
     }
   } finally {
-    greedy.destroy();
+    for (const socket of greedy) socket.destroy();
     await server.close();
   }
 });

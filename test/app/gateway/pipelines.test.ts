@@ -7,7 +7,7 @@ import { configureServer, listenOn } from "../../../src/app/host/gateway/index.t
 import { limits } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
 
-test("pipelined requests run a bounded number at a time, and all are answered", async () => {
+test("pipelined requests run one at a time, and all are answered", async () => {
   const server = configureServer();
   const begun: (() => void)[] = [];
   let most = 0;
@@ -37,41 +37,17 @@ test("pipelined requests run a bounded number at a time, and all are answered", 
     const body = "x".repeat(300_000);
     socket.write(`PUT /body HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n`);
     socket.write(`Content-Type: application/vnd.smalti.stream\r\n\r\n${body}`);
-    await until(() => begun.length >= limits.httpPipelinedMax, 60_000, "the requests have begun");
+    await until(() => begun.length >= 1, 60_000, "the requests have begun");
     // Any further request would begin now.
     await sleep(100);
-    assert.equal(begun.length, limits.httpPipelinedMax);
+    assert.equal(begun.length, 1);
     for (let i = 0; i < 2000 && answers() < asked + 1; i++) {
       begun.shift()?.();
       await sleep(1);
     }
     assert.equal(answers(), asked + 1);
-    assert.equal(most, limits.httpPipelinedMax);
+    assert.equal(most, 1);
     assert.match(received, /\n300000\n$/, "the body after the pipelined requests arrives whole");
-  } finally {
-    socket.destroy();
-    await server.close();
-  }
-});
-
-test("when a client leaves, responses queued behind another one are closed too", {
-  timeout: 5000,
-}, async () => {
-  const server = configureServer();
-  const closed: Promise<unknown>[] = [];
-  const begun = new Promise<void>((allBegun) => {
-    server.get("/", (_, reply) => {
-      reply.hijack();
-      closed.push(once(reply.raw, "close"));
-      if (closed.length === 3) allBegun();
-    });
-  });
-  const socket = connect(await listenOn(server, { host: "127.0.0.1", port: 0 }), "127.0.0.1");
-  try {
-    socket.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n".repeat(3));
-    await begun;
-    socket.destroy();
-    await Promise.all(closed);
   } finally {
     socket.destroy();
     await server.close();
@@ -117,4 +93,35 @@ test("the error for a malformed request never replaces or enters an earlier resp
   } finally {
     await server.close();
   }
+});
+
+test("too many waiting requests close connections of their sender only", async (t) => {
+  const server = configureServer();
+  const replies: (() => void)[] = [];
+  server.get("/wait", (_, reply) => void replies.push(() => void reply.send("late")));
+  server.get("/", async () => "next");
+  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+  t.after(() => server.close());
+  const send = (localAddress: string, count: number) => {
+    const socket = connect({ port, host: "127.0.0.1", localAddress }).on("error", () => undefined);
+    socket.write(
+      `GET /wait HTTP/1.1\r\nHost: a\r\n\r\n${"GET / HTTP/1.1\r\nHost: a\r\n\r\n".repeat(count)}`,
+    );
+    return socket.resume();
+  };
+  let received = "";
+  send("127.0.0.2", 1000).on("data", (bytes) => {
+    received += bytes;
+  });
+  const long = send("127.0.0.1", limits.httpPipelineLengthMax);
+  await until(() => long.destroyed, 60_000, "the long pipeline is closed");
+  const many = Array.from({ length: 40 }, () => send("127.0.0.1", 900));
+  await until(
+    () => many.filter(({ destroyed }) => destroyed).length >= 7,
+    60_000,
+    "the excess is closed",
+  );
+  for (const socket of many) socket.destroy();
+  for (const reply of replies) reply();
+  await until(() => received.split("next").length === 1001, 60_000, "the other client is served");
 });

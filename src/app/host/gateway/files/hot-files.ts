@@ -78,10 +78,8 @@ export class HotFiles implements FastResponses {
     response: ServerResponse,
     passOn: () => void,
   ): boolean {
-    // A response without a socket is queued behind an earlier one on its connection. The Fastify hooks count those.
-    const isFirst = method === "GET" && response.socket !== null;
     const request =
-      isFirst && !url.startsWith(apiPrefix) ? readPlainRequest(rawHeaders) : undefined;
+      method === "GET" && !url.startsWith(apiPrefix) ? readPlainRequest(rawHeaders) : undefined;
     if (request === undefined) return false;
     const cached = request.isUnconditional ? this.#find(url) : undefined;
     if (cached !== undefined) {

@@ -167,7 +167,7 @@ function refuseUnreadable(
     reply,
     503,
     "BLOB_CORRUPT",
-    `the stored content is corrupt and is being fetched again; try again or use another mirror (${reason})`,
+    "the stored content is corrupt and is being fetched again; try again or use another mirror",
   );
 }
 

@@ -1,5 +1,4 @@
 import type { Server } from "node:http";
-import type { Socket } from "node:net";
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
 import { type FairLimiter, FairScheduler } from "../../../shared/async/index.ts";
@@ -14,12 +13,6 @@ function schedulerOf({ server }: FastifyInstance): FairScheduler {
   return scheduler;
 }
 
-/**
- * The admission of the last request of a connection, while that request waits. Bound: one per connection whose request
- * waits; dropped with the connection.
- */
-const lastAdmissions = new WeakMap<Socket, Promise<void>>();
-
 /** Returns the client that a request is charged to: its IPv4 address or IPv6 /64, also behind a trusted proxy. */
 export function clientOf(request: FastifyRequest): string {
   // A closed socket has no address.
@@ -33,12 +26,10 @@ export function clientOf(request: FastifyRequest): string {
 export function shareFairly(server: FastifyInstance): void {
   const scheduler = schedulerOf(server);
   server.server.on("connection", () => scheduler.deferToInput());
-  server.addHook("onRequest", (request, reply, proceed) => {
+  server.addHook("onRequest", (request, _, proceed) => {
     const { socket } = request.raw;
-    // Pipelined requests arrive together, before the cost of the first one shows.
-    const isPipelined = reply.raw.socket === null;
-    if (!isPipelined && scheduler.tryEnter()) return proceed();
-    admitInOrder(request, scheduler).then(() => {
+    if (scheduler.tryEnter()) return proceed();
+    scheduler.admit(clientOf(request)).then(() => {
       if (!socket.destroyed) proceed();
     }, proceed);
   });
@@ -47,24 +38,6 @@ export function shareFairly(server: FastifyInstance): void {
     if (request.body === undefined || scheduler.tryEnter()) return proceed();
     void waitForFairShare(request).then(() => proceed());
   });
-}
-
-/**
- * Queues one request of a connection at a time. Pipelined ones wait behind it, which stops the host from reading more.
- * Refusing them instead would let the client send new ones as fast as the host can parse them.
- */
-function admitInOrder(request: FastifyRequest, scheduler: FairScheduler): Promise<void> {
-  const { socket } = request.raw;
-  const client = clientOf(request);
-  const admit = (): Promise<void> | undefined =>
-    socket.destroyed ? undefined : scheduler.admit(client);
-  const admission = (lastAdmissions.get(socket) ?? Promise.resolve()).then(admit, admit);
-  const forget = (): void => {
-    if (lastAdmissions.get(socket) === admission) lastAdmissions.delete(socket);
-  };
-  lastAdmissions.set(socket, admission);
-  admission.then(forget, forget);
-  return admission;
 }
 
 /** Whether the server has time to spare, so that a request may be served now without the framework. */

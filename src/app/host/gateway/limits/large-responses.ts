@@ -15,7 +15,6 @@ export function enterFlow(
   { raw }: Pick<FastifyReply, "raw">,
   bufferedBytes: number | "buffer" = 0,
 ): Flow | undefined {
-  // The response may be queued behind another one on its connection. Destroying only the response would free nothing.
   const flow = outflow.enter(request.ip, () => request.raw.socket.destroy(), bufferedBytes);
   if (raw.destroyed) flow?.release();
   else raw.once("close", () => flow?.release());

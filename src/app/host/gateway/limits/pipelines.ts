@@ -1,76 +1,109 @@
-import type { ServerResponse } from "node:http";
+import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { FastifyInstance } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
+import { originOf } from "./waiters.ts";
 
-/** The requests of one connection that have no response yet. */
-interface Pipeline {
-  active: number;
-  readonly waiting: (() => void)[];
-  /** Their responses, in the order of the requests. */
-  readonly open: Set<ServerResponse>;
+/** The unfinished responses of each connection. Bound: `httpPipelineLengthMax` each; dropped with the connection. */
+const pending = new WeakMap<Socket, Set<ServerResponse>>();
+
+/** Estimates the memory of a request that waits. */
+function weightOf({ url = "", rawHeaders, headers }: IncomingMessage): number {
+  const hasBody = "content-length" in headers || "transfer-encoding" in headers;
+  const fixed = 3072 + url.length + (hasBody ? 256 * 1024 : 0);
+  return rawHeaders.reduce((sum, { length }) => sum + length + 64, fixed);
 }
 
-/** Bound: one per connection, with its pending requests; dropped with the connection. */
-const pipelines = new WeakMap<Socket, Pipeline>();
-
-function pipelineOf(socket: Socket): Pipeline {
-  const existing = pipelines.get(socket);
-  if (existing !== undefined) return existing;
-  const pipeline = { active: 0, waiting: [], open: new Set<ServerResponse>() };
-  pipelines.set(socket, pipeline);
-  socket.once("close", () => closeQueued(pipeline));
-  return pipeline;
+/** The waiting requests of one address. */
+interface Share {
+  bytes: number;
+  readonly bySocket: Map<Socket, number>;
 }
 
-/**
- * Closes the responses that are queued behind another one when the client disconnects. Node emits `close` only on the
- * active response, so the resources of the others would never be released.
- */
-function closeQueued({ open }: Pipeline): void {
-  for (const response of open) {
-    if (response.socket !== null || response.writableFinished) continue;
-    response.destroy();
-    response.emit("close");
+/** Bounds the memory of waiting requests by closing connections, because Node's parser undoes any pause. */
+class WaitingRequests {
+  /** Bound: `httpConnectionsMax` connections in all. */
+  readonly #shares = new Map<string, Share>();
+  #bytes = 0;
+
+  /** Returns a function that ends the wait. */
+  add(request: IncomingMessage): () => void {
+    const { socket } = request;
+    const origin = originOf(socket.remoteAddress ?? "");
+    const share = this.#shares.get(origin) ?? { bytes: 0, bySocket: new Map<Socket, number>() };
+    this.#shares.set(origin, share);
+    if (!share.bySocket.has(socket)) {
+      share.bySocket.set(socket, 0);
+      socket.once("close", () => this.#forget(origin, socket));
+    }
+    const bytes = weightOf(request);
+    this.#charge(share, socket, bytes);
+    while (this.#bytes > limits.httpPipelinedBytesMax) this.#closeHeaviest();
+    return () => this.#charge(share, socket, -bytes);
+  }
+
+  #charge(share: Share, socket: Socket, bytes: number): void {
+    const before = share.bySocket.get(socket);
+    if (before === undefined) return;
+    share.bySocket.set(socket, before + bytes);
+    share.bytes += bytes;
+    this.#bytes += bytes;
+  }
+
+  #forget(origin: string, socket: Socket): void {
+    const share = this.#shares.get(origin);
+    if (share === undefined) return;
+    this.#charge(share, socket, -(share.bySocket.get(socket) ?? 0));
+    share.bySocket.delete(socket);
+    if (share.bySocket.size === 0) this.#shares.delete(origin);
+  }
+
+  #closeHeaviest(): void {
+    const [origin, share] = [...this.#shares].reduce((a, b) => (b[1].bytes > a[1].bytes ? b : a));
+    const [socket] = [...share.bySocket].reduce((a, b) => (b[1] > a[1] ? b : a));
+    this.#forget(origin, socket);
+    socket.destroy();
   }
 }
 
 /**
- * Bounds the pipelined requests of one connection that are processed at once. Further ones wait, and the host stops
- * reading the connection until a slot is free.
+ * Serves the requests of a connection one at a time. No handler sees a request before its response can be sent, so a
+ * pipelined one holds no content, descriptor or slot.
  */
-export function boundPipelines(server: FastifyInstance): void {
-  server.addHook("onRequest", async ({ raw: { socket } }, { raw: response }) => {
-    const pipeline = pipelineOf(socket);
-    pipeline.open.add(response);
-    response.once("close", () => {
-      pipeline.open.delete(response);
-      releaseSlot(pipeline, socket);
+export function boundPipelines(framework: FastifyInstance): void {
+  const { server } = framework;
+  const waiting = new WaitingRequests();
+  framework.addHook("onRequest", ({ raw: { socket } }, { raw }, proceed) => {
+    notePending(socket, raw);
+    proceed();
+  });
+  // Not earlier, so that the gate stands before the fast path too.
+  framework.addHook("onReady", async () => {
+    const listeners = server.listeners("request") as RequestListener[];
+    const dispatch: RequestListener = (request, response) => {
+      if (request.socket.destroyed) return;
+      for (const listener of listeners) listener.call(server, request, response);
+    };
+    server.removeAllListeners("request").on("request", (request, response) => {
+      const { socket } = request;
+      if (response.socket !== null || socket.destroyed) return dispatch(request, response);
+      if (notePending(socket, response) > limits.httpPipelineLengthMax)
+        return void socket.destroy();
+      const endWait = waiting.add(request);
+      response.once("socket", () => {
+        endWait();
+        setImmediate(dispatch, request, response);
+      });
     });
-    if (pipeline.active < limits.httpPipelinedMax) pipeline.active++;
-    else {
-      socket.pause();
-      await new Promise<void>((resume) => pipeline.waiting.push(resume));
-    }
   });
 }
 
-/**
- * Passes the slot to the request that has waited longest. If the client has disconnected, drops the waiting requests.
- */
-function releaseSlot(pipeline: Pipeline, socket: Socket): void {
-  if (socket.destroyed) pipeline.waiting.length = 0;
-  const next = pipeline.waiting.shift();
-  if (next !== undefined) return next();
-  // Only ends the pause made here: others may have paused the socket for reasons of their own.
-  if (pipeline.active-- === limits.httpPipelinedMax) socket.resume();
-}
-
-/** Records a response that is prepared without the framework, for {@link maySendError}. */
-export function notePending(socket: Socket, response: ServerResponse): void {
-  const { open } = pipelineOf(socket);
-  open.add(response);
-  response.once("close", () => open.delete(response));
+/** Records an unfinished response, for {@link maySendError}. Returns how many its connection has. */
+export function notePending(socket: Socket, response: ServerResponse): number {
+  const open = pending.get(socket) ?? new Set();
+  if (!open.has(response)) response.once("close", () => open.delete(response));
+  pending.set(socket, open.add(response));
+  return open.size;
 }
 
 /**
@@ -78,6 +111,6 @@ export function notePending(socket: Socket, response: ServerResponse): void {
  * earlier response, or after the response has started.
  */
 export function maySendError(socket: Socket): boolean {
-  const open = [...(pipelines.get(socket)?.open ?? [])];
+  const open = [...(pending.get(socket) ?? [])];
   return open.every(({ req, headersSent }) => !req.complete && !headersSent);
 }
