@@ -1281,7 +1281,7 @@ export const mutants = [
   },
   {
     file: "app/host/gateway/limits/pipelines.js",
-    find: "if (pipeline.active < limits.httpPipelinedMax)",
+    find: "if (response.socket !== null || socket.destroyed)",
     put: "if (true)",
     says: "all that is pipelined is worked on at once",
   },

@@ -113,11 +113,11 @@ export const serviceMutants = [
     test: "app/gateway/fair-share",
   },
   {
-    file: "app/host/gateway/limits/fair-share.js",
-    find: "!isPipelined && ",
-    put: "",
-    says: "pipelined requests do not take turns",
-    test: "app/gateway/fair-share",
+    file: "app/host/gateway/limits/pipelines.js",
+    find: "b[1].bytes > a[1].bytes",
+    put: "b[1].bytes < a[1].bytes",
+    says: "a flood of pipelined requests closes the connections of others",
+    test: "app/gateway/pipelines",
   },
   {
     file: "app/host/gateway/limits/fair-share.js",

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
+import { hash } from "node:crypto";
 import {
   existsSync,
   mkdirSync,
@@ -75,6 +76,13 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
     const prefix = join(work, "pack", "prefix");
     run("pack", "npm", "install", "--global", "--prefix", prefix, `./${packed}`);
     assert.match(run("pack", join(prefix, "bin", "smalti"), "testnet", "-o", "net"), /w0/);
+  });
+
+  test("the two builds of that commit give the same package, byte for byte", () => {
+    const name = run("git", "npm", "pack", "--ignore-scripts", "./node_modules/smalti").trim();
+    const digestIn = (directory: string) =>
+      hash("sha256", readFileSync(join(work, directory, name)));
+    assert.equal(digestIn("git"), digestIn("pack"));
   });
 
   test("npm link in a clone", () => {

@@ -87,7 +87,7 @@ describe("sending a blob from reused buffers", () => {
       letGo = resolve;
     });
     ask(3);
-    await until(() => begun === 3);
+    await until(() => begun === 1);
     client.destroy();
     // The server notices the closed connection meanwhile.
     await sleep(50);
@@ -95,13 +95,13 @@ describe("sending a blob from reused buffers", () => {
     await until(() => open === 0);
   });
 
-  test("a client that leaves closes the streams queued on its connection", async () => {
+  test("pipelined requests open no stream, and a client that leaves closes the current one", async () => {
     ask(3);
-    await until(() => begun === 3);
+    await until(() => begun === 1);
     await once(client, "data");
     client.pause();
     await sleep(50);
-    assert.equal(open, 3);
+    assert.equal(open, 1);
     client.destroy();
     await until(() => open === 0);
   });
