@@ -1281,7 +1281,7 @@ export const mutants = [
   },
   {
     file: "app/host/gateway/limits/pipelines.js",
-    find: "if (response.socket !== null || socket.destroyed)",
+    find: "if (response.socket !== null)",
     put: "if (true)",
     says: "all that is pipelined is worked on at once",
   },

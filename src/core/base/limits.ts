@@ -243,8 +243,8 @@ export const limits = {
   httpPipelinedMax: 64,
   /** Unanswered requests of one connection. One more closes it. */
   httpPipelineLengthMax: 1024,
-  /** Estimated memory of all pipelined requests that wait. More closes a connection of the address that has the most. */
-  httpPipelinedBytesMax: 100_663_296,
+  /** Estimated memory of all request bodies and pipelined requests. More closes a connection of the address that has the most. */
+  httpRequestMemoryBytesMax: 100_663_296,
   /** Connections of one client (IPv4 address or IPv6 /64) whose request is queued. One more gets a 503. */
   httpQueuedPerClientMax: 2048,
   /** Message in an error response from another host, in bytes. The rest is truncated. */

@@ -125,3 +125,52 @@ test("too many waiting requests close connections of their sender only", async (
   for (const reply of replies) reply();
   await until(() => received.split("next").length === 1001, 60_000, "the other client is served");
 });
+
+const head = (line: string, ...fields: string[]) =>
+  `${[`${line} HTTP/1.1`, "Host: a", ...fields].join("\r\n")}\r\n\r\n`;
+const chunked = (type: string) => [
+  `Content-Type: application/${type}`,
+  "Transfer-Encoding: chunked",
+];
+const tiny = "1\r\nx\r\n".repeat(10_000);
+
+for (const [kind, connections, text] of [
+  ["requests that Node answers itself", 1, head("GET /") + head("GET /", "Expect: x").repeat(1100)],
+  ["unread bodies in tiny chunks", 25, head("GET /", ...chunked("vnd.smalti.stream")) + tiny],
+  [
+    "waiting bodies in tiny chunks",
+    25,
+    head("GET /") + head("POST /", ...chunked("octet-stream")) + tiny,
+  ],
+  [
+    "unfinished bodies",
+    110,
+    `${head("POST /", ...chunked("octet-stream"))}fffff\r\n${"x".repeat(1e6)}`,
+  ],
+] as const)
+  test(`${kind} are bounded`, async (t) => {
+    if (text.endsWith(tiny) && !process.version.startsWith("v20."))
+      return t.skip("newer versions of Node may join chunks");
+    const server = configureServer();
+    server.all("/", (_, reply) => void reply.hijack());
+    const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+    t.after(() => server.close());
+    const sockets = Array.from({ length: connections }, () => connect(port, "127.0.0.1"));
+    for (const socket of sockets)
+      socket
+        .on("error", () => undefined)
+        .resume()
+        .write(text);
+    await until(() => sockets.some(({ destroyed }) => destroyed), 30_000, "a connection is closed");
+  });
+
+test("a stream that is consumed may exceed the budget of all bodies", async (t) => {
+  const server = configureServer();
+  server.post("/", ({ raw }) => raw.reduce((sum, { length }) => sum + length, 0));
+  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+  t.after(() => server.close());
+  const body = Buffer.alloc(limits.httpRequestMemoryBytesMax + 1);
+  const headers = { "content-type": "application/vnd.smalti.stream" };
+  const response = await fetch(`http://127.0.0.1:${port}/`, { method: "POST", headers, body });
+  assert.equal(await response.json(), body.length);
+});

@@ -1,3 +1,4 @@
+import { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastify";
 import { InvariantError, limits } from "../../../core/base/index.ts";
@@ -6,7 +7,7 @@ import { withoutPorts } from "./forwarded-for.ts";
 import { shareFairly } from "./limits/fair-share.ts";
 import { boundIdleConnections, keepAliveMs } from "./limits/idle-connections.ts";
 import { boundLargeResponses } from "./limits/large-responses.ts";
-import { boundPipelines, maySendError } from "./limits/pipelines.ts";
+import { boundedResponses, boundPipelines, maySendError } from "./limits/pipelines.ts";
 import { refuse } from "./refuse.ts";
 import { normaliseTarget } from "./request-target.ts";
 import { observedResponses, observers, type TrafficObserver } from "./traffic/observer.ts";
@@ -85,7 +86,7 @@ export function configureServer(
     connectionTimeout: 120_000,
     routerOptions: { maxParamLength: limits.pathBytesMax * 3, ignoreDuplicateSlashes: false },
     http: {
-      ServerResponse: observer && observedResponses(observer),
+      ServerResponse: boundedResponses(observer ? observedResponses(observer) : ServerResponse),
       maxHeaderSize: limits.httpHeaderBytesMax,
       headersTimeout: 10_000,
       requestTimeout: 3_600_000,

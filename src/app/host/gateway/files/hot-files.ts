@@ -4,7 +4,6 @@ import { LRUCache } from "lru-cache";
 import { BoundedSet, type Digest } from "../../../../core/base/index.ts";
 import { apiPrefix } from "../../../shared/api/index.ts";
 import { hasSpareTime } from "../limits/fair-share.ts";
-import { notePending } from "../limits/pipelines.ts";
 import { sentByProxy } from "../traffic/observer.ts";
 import {
   type FastResponses,
@@ -74,7 +73,7 @@ export class HotFiles implements FastResponses {
 
   /** Serves a request that Node's server parsed. Calls `passOn` later if the content cannot be read. */
   #tryServe(
-    { method, url = "", rawHeaders, socket }: IncomingMessage,
+    { method, url = "", rawHeaders }: IncomingMessage,
     response: ServerResponse,
     passOn: () => void,
   ): boolean {
@@ -94,10 +93,8 @@ export class HotFiles implements FastResponses {
       response.writeHead(ready.status, ready.headers).end(ready.body);
     };
     if (direct instanceof Promise) {
-      notePending(socket, response);
       void direct.then(send);
     } else if (direct.readInto !== undefined) {
-      notePending(socket, response);
       void sendDirectly(response, direct, direct.readInto).then((isSent) => isSent || passOn());
     } else send(direct);
     return true;

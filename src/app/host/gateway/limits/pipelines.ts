@@ -2,68 +2,30 @@ import type { IncomingMessage, RequestListener, ServerResponse } from "node:http
 import type { Socket } from "node:net";
 import type { FastifyInstance } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
-import { originOf } from "./waiters.ts";
+import { RequestMemory } from "./request-memory.ts";
 
 /** The unfinished responses of each connection. Bound: `httpPipelineLengthMax` each; dropped with the connection. */
 const pending = new WeakMap<Socket, Set<ServerResponse>>();
 
-/** Estimates the memory of a request that waits. */
-function weightOf({ url = "", rawHeaders, headers }: IncomingMessage): number {
-  const hasBody = "content-length" in headers || "transfer-encoding" in headers;
-  const fixed = 3072 + url.length + (hasBody ? 256 * 1024 : 0);
-  return rawHeaders.reduce((sum, { length }) => sum + length + 64, fixed);
-}
-
-/** The waiting requests of one address. */
-interface Share {
-  bytes: number;
-  readonly bySocket: Map<Socket, number>;
-}
-
-/** Bounds the memory of waiting requests by closing connections, because Node's parser undoes any pause. */
-class WaitingRequests {
-  /** Bound: `httpConnectionsMax` connections in all. */
-  readonly #shares = new Map<string, Share>();
-  #bytes = 0;
-
-  /** Returns a function that ends the wait. */
-  add(request: IncomingMessage): () => void {
-    const { socket } = request;
-    const origin = originOf(socket.remoteAddress ?? "");
-    const share = this.#shares.get(origin) ?? { bytes: 0, bySocket: new Map<Socket, number>() };
-    this.#shares.set(origin, share);
-    if (!share.bySocket.has(socket)) {
-      share.bySocket.set(socket, 0);
-      socket.once("close", () => this.#forget(origin, socket));
+/**
+ * Returns a response class that bounds what Node has parsed. Its constructor is the only place that every request
+ * passes, since Node responds to some by itself.
+ */
+export function boundedResponses(Base: typeof ServerResponse): typeof ServerResponse {
+  const memory = new RequestMemory();
+  return class<Request extends IncomingMessage> extends Base<Request> {
+    constructor(...args: [Request]) {
+      super(...args);
+      const [request] = args;
+      const { socket, headers } = request;
+      const open = pending.get(socket) ?? new Set();
+      pending.set(socket, open.add(this));
+      this.once("close", () => open.delete(this));
+      if (open.size > limits.httpPipelineLengthMax) socket.destroy();
+      const hasBody = "content-length" in headers || "transfer-encoding" in headers;
+      if (!socket.destroyed && (hasBody || open.size > 1)) memory.meter(request, this);
     }
-    const bytes = weightOf(request);
-    this.#charge(share, socket, bytes);
-    while (this.#bytes > limits.httpPipelinedBytesMax) this.#closeHeaviest();
-    return () => this.#charge(share, socket, -bytes);
-  }
-
-  #charge(share: Share, socket: Socket, bytes: number): void {
-    const before = share.bySocket.get(socket);
-    if (before === undefined) return;
-    share.bySocket.set(socket, before + bytes);
-    share.bytes += bytes;
-    this.#bytes += bytes;
-  }
-
-  #forget(origin: string, socket: Socket): void {
-    const share = this.#shares.get(origin);
-    if (share === undefined) return;
-    this.#charge(share, socket, -(share.bySocket.get(socket) ?? 0));
-    share.bySocket.delete(socket);
-    if (share.bySocket.size === 0) this.#shares.delete(origin);
-  }
-
-  #closeHeaviest(): void {
-    const [origin, share] = [...this.#shares].reduce((a, b) => (b[1].bytes > a[1].bytes ? b : a));
-    const [socket] = [...share.bySocket].reduce((a, b) => (b[1] > a[1] ? b : a));
-    this.#forget(origin, socket);
-    socket.destroy();
-  }
+  };
 }
 
 /**
@@ -72,11 +34,6 @@ class WaitingRequests {
  */
 export function boundPipelines(framework: FastifyInstance): void {
   const { server } = framework;
-  const waiting = new WaitingRequests();
-  framework.addHook("onRequest", ({ raw: { socket } }, { raw }, proceed) => {
-    notePending(socket, raw);
-    proceed();
-  });
   // Not earlier, so that the gate stands before the fast path too.
   framework.addHook("onReady", async () => {
     const listeners = server.listeners("request") as RequestListener[];
@@ -85,25 +42,10 @@ export function boundPipelines(framework: FastifyInstance): void {
       for (const listener of listeners) listener.call(server, request, response);
     };
     server.removeAllListeners("request").on("request", (request, response) => {
-      const { socket } = request;
-      if (response.socket !== null || socket.destroyed) return dispatch(request, response);
-      if (notePending(socket, response) > limits.httpPipelineLengthMax)
-        return void socket.destroy();
-      const endWait = waiting.add(request);
-      response.once("socket", () => {
-        endWait();
-        setImmediate(dispatch, request, response);
-      });
+      if (response.socket !== null) dispatch(request, response);
+      else response.once("socket", () => setImmediate(dispatch, request, response));
     });
   });
-}
-
-/** Records an unfinished response, for {@link maySendError}. Returns how many its connection has. */
-export function notePending(socket: Socket, response: ServerResponse): number {
-  const open = pending.get(socket) ?? new Set();
-  if (!open.has(response)) response.once("close", () => open.delete(response));
-  pending.set(socket, open.add(response));
-  return open.size;
 }
 
 /**
@@ -112,5 +54,7 @@ export function notePending(socket: Socket, response: ServerResponse): number {
  */
 export function maySendError(socket: Socket): boolean {
   const open = [...(pending.get(socket) ?? [])];
-  return open.every(({ req, headersSent }) => !req.complete && !headersSent);
+  return open.every(({ req, socket: own, headersSent, writableEnded, writableFinished }) =>
+    req.complete ? writableFinished || (writableEnded && own !== null) : !headersSent,
+  );
 }
