@@ -4,6 +4,7 @@ import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
+import { takeJson } from "../../../src/app/host/gateway/responses.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
 
@@ -134,7 +135,10 @@ const chunked = (type: string) => [
 ];
 const tiny = "1\r\nx\r\n".repeat(10_000);
 
+const trailers = `${head("GET /", ...chunked("json"))}0\r\n${"a:b\r\n".repeat(950)}\r\n`;
+
 for (const [kind, connections, text] of [
+  ["trailers", 1, trailers.repeat(1000)],
   ["requests that Node answers itself", 1, head("GET /") + head("GET /", "Expect: x").repeat(1100)],
   ["unread bodies in tiny chunks", 25, head("GET /", ...chunked("vnd.smalti.stream")) + tiny],
   [
@@ -173,4 +177,21 @@ test("a stream that is consumed may exceed the budget of all bodies", async (t) 
   const headers = { "content-type": "application/vnd.smalti.stream" };
   const response = await fetch(`http://127.0.0.1:${port}/`, { method: "POST", headers, body });
   assert.equal(await response.json(), body.length);
+});
+
+test("a JSON body waits as text, and its request keeps nothing once it is parsed", async (t) => {
+  const server = configureServer();
+  server.post("/", async (request) => [request.body, takeJson(request), request.body]);
+  t.after(() => server.close());
+  const headers = { "content-type": "application/json" };
+  for (const [body, fields] of [
+    ['{"a":[]}', { a: [] }],
+    ["null", {}],
+    ["{", {}],
+  ] as const)
+    assert.deepEqual((await server.inject({ method: "POST", url: "/", headers, body })).json(), [
+      body,
+      fields,
+      null,
+    ]);
 });

@@ -51,6 +51,20 @@ export function bodyOf({ body }: FastifyRequest): Uint8Array {
   throw Object.assign(new CodedError("UNSUPPORTED_TYPE", message), { statusCode: 415 });
 }
 
+/**
+ * Takes the fields of a JSON body; a malformed one has none. They can be thirty times as large as the text, so keep only
+ * validated ones across a wait.
+ */
+export function takeJson(request: FastifyRequest): Readonly<Record<string, unknown>> {
+  const { body } = request;
+  request.body = undefined;
+  try {
+    return typeof body === "string" ? Object(JSON.parse(body.trimStart())) : {};
+  } catch {
+    return {};
+  }
+}
+
 /** Parses a natural number in a URL. */
 export function parseNatural(text: string | undefined): number | undefined {
   return text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : undefined;

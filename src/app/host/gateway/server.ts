@@ -108,9 +108,12 @@ export function configureServer(
     return undefined;
   });
   shareFairly(server);
-  // Small bodies arrive as buffers. Handlers read streams themselves.
+  // Small bodies arrive unparsed. Handlers read streams themselves.
   server.addContentTypeParser("application/octet-stream", { parseAs: "buffer" }, (_, body, done) =>
     done(null, body),
+  );
+  server.addContentTypeParser("application/json", { parseAs: "string" }, (_, text, done) =>
+    done(null, text),
   );
   server.addContentTypeParser("application/vnd.smalti.stream", (_, __, done) => done(null));
   server.setErrorHandler((error: Error & { statusCode?: number }, _, reply) => {

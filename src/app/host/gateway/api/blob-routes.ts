@@ -1,4 +1,4 @@
-import type { FastifyInstance, FastifyRequest } from "fastify";
+import type { FastifyInstance } from "fastify";
 import { type Digest, isDigest, limits, toBase64 } from "../../../../core/base/index.ts";
 import {
   blobRoute,
@@ -11,7 +11,7 @@ import { bulkHeader, isNatural } from "../../../shared/http/index.ts";
 import { sendBlob } from "../files/send-blob.ts";
 import { clientOf } from "../limits/fair-share.ts";
 import { sendPieces } from "../limits/large-responses.ts";
-import { refuseCode } from "../responses.ts";
+import { refuseCode, takeJson } from "../responses.ts";
 import { changeTimesRoute } from "./change-times-route.ts";
 import { ChunkLists } from "./chunk-lists.ts";
 import { deltaRoutes } from "./delta-routes.ts";
@@ -66,21 +66,23 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
       .send(Buffer.from(list));
   });
   server.post(bulkBlobsRoute.route, async (request, reply) => {
-    const digests = parseDigests(request);
+    const fields = takeJson(request);
+    const digests = parseDigests(fields["digests"]);
     if (digests === undefined)
       return refuseCode(
         reply,
         "BAD_REQUEST",
         `digests must be a list of up to ${limits.bulkDigestsMax} digests`,
       );
-    const { itemBytesMax = 0 } = request.body as { itemBytesMax?: unknown };
+    const { itemBytesMax = 0 } = fields;
     if (!isNatural(itemBytesMax))
       return refuseCode(reply, "BAD_REQUEST", "itemBytesMax must be a number of bytes");
     reply.type("application/octet-stream");
     return sendPieces(request, reply, bulkBlobs(currentHost(), digests, itemBytesMax));
   });
   server.post(bulkNodesRoute.route, async (request, reply) => {
-    const digests = parseDigests(request);
+    const fields = takeJson(request);
+    const digests = parseDigests(fields["digests"]);
     if (digests === undefined)
       return refuseCode(
         reply,
@@ -89,14 +91,13 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
       );
     reply.type("application/octet-stream");
     const host = currentHost();
-    const hint = parseHint((request.body as { related?: unknown }).related);
+    const hint = parseHint(fields["related"]);
     const related = hint && relatedNodes((digest) => host.archive.nodes(digest), digests, hint);
     return sendPieces(request, reply, bulkNodes(host, [...digests, ...(related ?? [])]));
   });
 }
 
-function parseDigests(request: FastifyRequest): readonly Digest[] | undefined {
-  const { digests } = (request.body ?? {}) as { digests?: unknown };
+function parseDigests(digests: unknown): readonly Digest[] | undefined {
   if (!Array.isArray(digests) || digests.length > limits.bulkDigestsMax || !digests.every(isDigest))
     return undefined;
   return digests as Digest[];

@@ -2,7 +2,7 @@ import type { FastifyInstance } from "fastify";
 import { isTreeName, parsePath } from "../../../../core/mirror/index.ts";
 import { changeTimesEndpoint, changeTimesPathsMax } from "../../../shared/api/index.ts";
 import { isNatural } from "../../../shared/http/index.ts";
-import { refuseCode } from "../responses.ts";
+import { refuseCode, takeJson } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 function isPathList(paths: unknown): paths is readonly string[] {
@@ -16,7 +16,7 @@ function isPathList(paths: unknown): paths is readonly string[] {
 /** Serves the times behind `Last-Modified` for many paths at once. */
 export function changeTimesRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.post(changeTimesEndpoint.route, (request, reply) => {
-    const { tree, height, paths } = (request.body ?? {}) as Record<string, unknown>;
+    const { tree, height, paths } = takeJson(request);
     if (typeof tree !== "string" || !isTreeName(tree) || !isNatural(height) || !isPathList(paths))
       return refuseCode(
         reply,

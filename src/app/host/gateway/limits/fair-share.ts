@@ -1,4 +1,5 @@
 import type { Server } from "node:http";
+import type { Socket } from "node:net";
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
 import { type FairLimiter, FairScheduler } from "../../../shared/async/index.ts";
@@ -27,17 +28,28 @@ export function shareFairly(server: FastifyInstance): void {
   const scheduler = schedulerOf(server);
   server.server.on("connection", () => scheduler.deferToInput());
   server.addHook("onRequest", (request, _, proceed) => {
-    const { socket } = request.raw;
     if (scheduler.tryEnter()) return proceed();
-    scheduler.admit(clientOf(request)).then(() => {
-      if (!socket.destroyed) proceed();
-    }, proceed);
+    const resume = whileOpen(request.raw.socket, proceed);
+    scheduler.admit(clientOf(request)).then(resume, resume);
   });
   // A body arrives after the request was admitted.
   server.addHook("preHandler", (request, _, proceed) => {
     if (request.body === undefined || scheduler.tryEnter()) return proceed();
-    void waitForFairShare(request).then(() => proceed());
+    void waitForFairShare(request).then(whileOpen(request.raw.socket, proceed));
   });
+}
+
+/** Wraps a continuation, so that a queue keeps nothing of a request once its connection has closed. */
+function whileOpen(socket: Socket, proceed: (error?: Error) => void): (error: unknown) => void {
+  let waiting = socket.destroyed ? undefined : { socket, proceed };
+  const drop = (): void => {
+    waiting = undefined;
+  };
+  socket.once("close", drop);
+  return (error) => {
+    if (waiting !== undefined && !waiting.socket.off("close", drop).destroyed)
+      waiting.proceed(error instanceof Error ? error : undefined);
+  };
 }
 
 /** Whether the server has time to spare, so that a request may be served now without the framework. */

@@ -7,6 +7,10 @@ import { originOf } from "./waiters.ts";
 const overheadBytes = { request: 3072, field: 64, chunk: 512 };
 const streamedType = /^application\/vnd\.smalti\.stream\s*(;|$)/i;
 
+function weightOf(fields: readonly string[]): number {
+  return fields.reduce((sum, { length }) => sum + length + overheadBytes.field, 0);
+}
+
 /** The requests of one address. */
 interface Share {
   bytes: number;
@@ -23,10 +27,7 @@ export class RequestMemory {
   meter(request: IncomingMessage, response: ServerResponse): void {
     const { socket, url = "", rawHeaders, headers, push } = request;
     const share = this.#shareOf(socket);
-    const headBytes = rawHeaders.reduce(
-      (sum, { length }) => sum + length + overheadBytes.field,
-      overheadBytes.request + url.length,
-    );
+    const headBytes = overheadBytes.request + url.length + weightOf(rawHeaders);
     // A handler consumes a stream as it arrives. The framework keeps any other body whole.
     const isStreamed = streamedType.test(headers["content-type"] ?? "");
     let [chargedBytes, bodyBytes, unreadBytes] = [0, 0, 0];
@@ -36,7 +37,7 @@ export class RequestMemory {
       while (this.#bytes > limits.httpRequestMemoryBytesMax) this.#closeHeaviest();
     };
     request.push = (chunk: Buffer | null): boolean => {
-      const length = chunk?.length ?? 0;
+      const length = chunk?.length ?? weightOf(request.rawTrailers);
       if (isStreamed && request.readableLength < unreadBytes)
         bodyBytes = Math.ceil((bodyBytes * request.readableLength) / unreadBytes);
       unreadBytes = request.readableLength + length;
