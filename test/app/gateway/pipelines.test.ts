@@ -3,6 +3,8 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
 import { takeJson } from "../../../src/app/host/gateway/responses.ts";
 import { limits } from "../../../src/core/base/index.ts";
@@ -194,4 +196,25 @@ test("a JSON body waits as text, and its request keeps nothing once it is parsed
       fields,
       null,
     ]);
+});
+
+test("a handler that outlasts its connection keeps no pipelined request in memory", async (t) => {
+  setFlagsFromString("--expose-gc");
+  const collectGarbage = runInNewContext("gc");
+  const server = configureServer();
+  const held: unknown[] = [];
+  server.get("/", (_, reply) => void held.push(reply));
+  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
+  t.after(() => server.close());
+  const parsed: WeakRef<object>[] = [];
+  server.server.on("request", (request) => parsed.push(new WeakRef(request)));
+  const socket = connect(port, "127.0.0.1");
+  socket.write(head("GET /").repeat(50));
+  await until(() => parsed.length === 50 && held.length === 1, 10_000, "all are parsed");
+  socket.resetAndDestroy();
+  const isFreed = (): boolean => {
+    collectGarbage();
+    return parsed.filter((request) => request.deref()).length === held.length;
+  };
+  await until(isFreed, 10_000, "only the running request is left");
 });

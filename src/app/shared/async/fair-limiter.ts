@@ -12,8 +12,7 @@ export class FairLimiter {
   readonly #waitingMax: number;
   /**
    * Client → its waiting tasks, oldest first. The first client is next, and no queue is empty. Bound: `waitingMax`
-   * (1024) tasks per client; further requests get 503. The limiter for bulk responses queues one task per response, and
-   * `httpFlowsMax` bounds those.
+   * (1024) tasks per client; further requests get 503.
    */
   readonly #queues = new Map<string, (() => void)[]>();
   #running = 0;

@@ -2,7 +2,7 @@ import type { Server } from "node:http";
 import type { Socket } from "node:net";
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
-import { type FairLimiter, FairScheduler } from "../../../shared/async/index.ts";
+import { BusyError, type FairLimiter, FairScheduler } from "../../../shared/async/index.ts";
 import { originOf } from "./waiters.ts";
 
 /** Bound: one per HTTP server. */
@@ -33,7 +33,10 @@ export function shareFairly(server: FastifyInstance): void {
     scheduler.admit(clientOf(request)).then(resume, resume);
   });
   // A body arrives after the request was admitted.
-  server.addHook("preHandler", (request, _, proceed) => {
+  server.addHook("preHandler", (request, { raw }, proceed) => {
+    // A handler may wait for longer than the body is charged to its connection.
+    if (request.body !== undefined)
+      raw.once("close", () => Object.assign(request, { body: undefined }));
     if (request.body === undefined || scheduler.tryEnter()) return proceed();
     void waitForFairShare(request).then(whileOpen(request.raw.socket, proceed));
   });
@@ -62,13 +65,14 @@ export function waitForFairShare(request: FastifyRequest): Promise<void> {
   return schedulerOf(request.server).acquire(clientOf(request));
 }
 
-/** Runs work that waits for I/O in a slot of `limiter`, and charges it to the client. Throws as `FairLimiter.run`. */
+/** Runs work that waits for I/O in a slot of `limiter`, and charges it to the client. Throws as `FairLimiter.run`, also if the client has left. */
 export function runFairly<T>(
   request: FastifyRequest,
   limiter: FairLimiter,
   work: () => T | Promise<T>,
 ): Promise<T> {
   return limiter.run(clientOf(request), async () => {
+    if (request.raw.socket.destroyed) throw new BusyError();
     await waitForFairShare(request);
     return work();
   });

@@ -45,9 +45,9 @@ async function* trackProgress(
 }
 
 /**
- * Limits how many pieces of bulk responses are built at once. Any number may wait: a started response must not fail.
+ * Limits how many pieces of bulk responses are built at once. Only abandoned responses can fill a queue.
  */
-const bulkPieces = new FairLimiter(8, Number.POSITIVE_INFINITY);
+const bulkPieces = new FairLimiter(8, limits.httpFlowsMax);
 
 /** Builds each piece within the client's fair share of the event loop. */
 async function* buildFairly(

@@ -7,6 +7,26 @@ import { RequestMemory } from "./request-memory.ts";
 /** The unfinished responses of each connection. Bound: `httpPipelineLengthMax` each; dropped with the connection. */
 const pending = new WeakMap<Socket, Set<ServerResponse>>();
 
+function track(socket: Socket): Set<ServerResponse> {
+  const open = new Set<ServerResponse>();
+  pending.set(socket, open);
+  socket.prependOnceListener("close", () => {
+    if (open.size > 1) setImmediate(dropPipeline, socket, [...open]);
+  });
+  return open;
+}
+
+/**
+ * Frees the waiting requests of a closed connection, whose handler may be queued for much longer. They are reachable
+ * from it through Node's callbacks, at least in Node 20.
+ */
+function dropPipeline(socket: Socket, responses: readonly ServerResponse[]): void {
+  pending.get(socket)?.clear();
+  for (const event of ["data", "end", "drain", "close"]) socket.removeAllListeners(event);
+  for (const response of responses)
+    Object.assign(response.removeAllListeners("finish"), { _onPendingData: () => undefined });
+}
+
 /**
  * Returns a response class that bounds what Node has parsed. Its constructor is the only place that every request
  * passes, since Node responds to some by itself.
@@ -18,8 +38,7 @@ export function boundedResponses(Base: typeof ServerResponse): typeof ServerResp
       super(...args);
       const [request] = args;
       const { socket, headers } = request;
-      const open = pending.get(socket) ?? new Set();
-      pending.set(socket, open.add(this));
+      const open = (pending.get(socket) ?? track(socket)).add(this);
       this.once("close", () => open.delete(this));
       if (open.size > limits.httpPipelineLengthMax) socket.destroy();
       const hasBody = "content-length" in headers || "transfer-encoding" in headers;
