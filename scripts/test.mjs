@@ -23,7 +23,7 @@ const work = mkdtempSync(join(tmpdir(), "smalti-test-"));
 const what = process.argv[2] ?? "quick";
 const isQuick = what === "quick" || what === "check";
 /** Time limit of a test file, ample for a busy machine. A file that hangs is killed, and fails. */
-const fileLimitMs = 20 * 60_000;
+const fileLimitMs = (what === "long" ? 120 : 20) * 60_000;
 const totals = { pass: 0, fail: 0 };
 const missing = new Set();
 /** The failures, for the summary: the output of a long run may be truncated. */
@@ -407,7 +407,7 @@ if (!isQuick) {
   );
   if (what === "long") {
     await suite(...packaged);
-    await suite("every failure of a file operation", [failureLoop], { limitMs: 15 * fileLimitMs });
+    await suite("every failure of a file operation", [failureLoop], { limitMs: 3 * fileLimitMs });
   }
 }
 await computed();

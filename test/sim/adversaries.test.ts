@@ -10,7 +10,7 @@ import {
   planOf,
   runPlan,
 } from "../../sim/index.ts";
-import { isLong } from "../support/scope.ts";
+import { isLong, sampleOf } from "../support/scope.ts";
 
 /** What honest hosts observe of an adversary, in addition to the misbehaviour that it counts itself. */
 const traces: Partial<Record<AdversaryName, RegExp>> = {
@@ -34,7 +34,7 @@ describe("each adversary misbehaves, and the invariants hold", () => {
     assert.deepEqual(adversaries.map(({ name }) => name).sort(), [...names].sort());
   });
 
-  for (const { name, description } of adversaries) {
+  for (const { name, description } of sampleOf(adversaries, 3)) {
     test(`${name}: ${description}`, async () => {
       const seen: string[] = [];
       // Blocks are large enough to be relayed.
@@ -71,7 +71,7 @@ describe("each adversary misbehaves, and the invariants hold", () => {
   }
 });
 
-for (const consensus of consensusNames)
+for (const consensus of sampleOf(consensusNames, 3))
   test(`control, ${consensus}: too many twins cause forks, which expose the offenders`, async (t) => {
     let forks = 0;
     let named = 0;

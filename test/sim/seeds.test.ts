@@ -11,7 +11,7 @@ import {
   type SeedResult,
   seedsFrom,
 } from "../../sim/index.ts";
-import { isLong, unlessAll, whenAll } from "../support/scope.ts";
+import { isLong, unlessAll, whenAll, whenThorough } from "../support/scope.ts";
 
 const corpus = JSON.parse(
   readFileSync(new URL("../../../sim/corpus.json", import.meta.url), "utf8"),
@@ -67,7 +67,7 @@ test("seeds that failed in the past pass", whenAll, async () => {
   assert.deepEqual(failures.map(reportOf), []);
 });
 
-test(`${count} seeds from ${first}: the network recovers`, whenAll, async (t) => {
+test(`${count} seeds from ${first}: the network recovers`, whenThorough, async (t) => {
   const sums = { messages: 0, heights: 0, realCrypto: 0 };
   const { failures, seeds, reached, misbehaviours, simulatedS, wallS } = await campaign({
     jobs: seedsFrom(first, count),

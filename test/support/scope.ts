@@ -23,6 +23,11 @@ export const whenThorough = isThorough ? {} : { skip: "npm run test:long" };
 /** Options of a test that only a long run includes. */
 export const whenLong = isLong ? {} : { skip: "npm run test:long" };
 
+/** Every nth of some costly cases, or all of them if {@link isThorough}. */
+export function sampleOf<T>(cases: readonly T[], nth: number): readonly T[] {
+  return cases.filter((_, i) => isThorough || i % nth === 0);
+}
+
 /** Options of a test that looks at Linux itself. */
 export const onLinux = process.platform === "linux" ? {} : { skip: "Linux only" };
 

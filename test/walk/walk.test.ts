@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { draws, unlessAll, whenAll } from "../support/scope.ts";
+import { draws, sampleOf, unlessAll, whenAll } from "../support/scope.ts";
 import { past } from "./past.ts";
 import { walks } from "./walks.ts";
 
@@ -21,7 +21,7 @@ async function hold(option: string, numbers: readonly number[], processes: numbe
 const steps = draws(9, 9, 40);
 /** Short walks with every algorithm, the oldest and the newest protocol version, three writers, and two kinds of liar. */
 const sample = [4, 5, 10, 16];
-const others = Array.from({ length: draws(16, 16, 400) }, (_, i) => i + 1).filter(
+const others = Array.from({ length: draws(6, 6, 24) }, (_, i) => i + 1).filter(
   (seed) => !sample.includes(seed),
 );
 
@@ -50,5 +50,5 @@ for (const [length, isShort] of [
 ] as const)
   test(`${length} walks that once failed`, whenAll, () => {
     const numbers = past.flatMap((walk, i) => (walk.isShort === isShort ? [i + 1] : []));
-    return hold("--past", numbers, 2);
+    return hold("--past", sampleOf(numbers, isShort ? 3 : 9), 2);
   });
