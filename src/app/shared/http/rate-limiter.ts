@@ -9,6 +9,8 @@ export class RateLimiter {
   #paidMs = Number.NEGATIVE_INFINITY;
   /** The total of all periods in which a transfer waited, up to `#paidMs`. */
   #heldMs = 0;
+  /** The abortable transfers that want to pass a slice. Only the first has reserved one. Bound: open connections. */
+  readonly #turns = new Set<() => void>();
 
   constructor(bytesPerSecond: number) {
     this.bytesPerSecond = bytesPerSecond;
@@ -22,16 +24,42 @@ export class RateLimiter {
   /** Passes bytes through at the rate. It pulls a piece only after the last one was consumed, so they may be borrowed. */
   async *pace(
     pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+    signal?: AbortSignal,
   ): AsyncGenerator<Uint8Array, undefined> {
     if (this.bytesPerSecond === 0) return void (yield* pieces);
     const sliceBytes = Math.ceil((this.bytesPerSecond * sliceMs) / 1000);
     for await (const piece of pieces)
       for (let start = 0; start < piece.length; start += sliceBytes) {
         const slice = piece.subarray(start, start + sliceBytes);
-        const waitMs = this.#reserve(slice.length);
-        if (waitMs > 0) await new Promise((resolve) => setTimeout(resolve, waitMs));
+        await (signal ? this.#passInTurn(slice.length, signal) : this.#pass(slice.length));
         yield slice;
       }
+  }
+
+  async #pass(bytes: number): Promise<void> {
+    const waitMs = this.#reserve(bytes);
+    if (waitMs > 0) await new Promise((resolve) => setTimeout(resolve, waitMs));
+  }
+
+  /** A transfer that is aborted while it waits ends at once, and takes nothing from the others. */
+  #passInTurn(bytes: number, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const leave = (): void => {
+        this.#turns.delete(begin);
+        reject(signal.reason);
+      };
+      const begin = (): void => {
+        signal.removeEventListener("abort", leave);
+        void this.#pass(bytes).then(() => {
+          this.#turns.delete(begin);
+          this.#turns.values().next().value?.();
+          resolve();
+        });
+      };
+      signal.addEventListener("abort", leave);
+      if (this.#turns.add(begin).size === 1) begin();
+    });
   }
 
   /** Returns the milliseconds until `bytes` may pass. */

@@ -45,13 +45,14 @@ async function streamResponse(
       raw.once("close", onClose);
       raw.write(piece, (error) => {
         raw.off("close", onClose);
+        flow.onProgress();
         if (error) reject(error);
         else resolve();
       });
     });
   try {
     const write = start(writeNow);
-    for (let piece = first; piece.done !== true; flow.onProgress()) {
+    for (let piece = first; piece.done !== true; ) {
       const sent = write(piece.value);
       if (flow.isAhead) [, piece] = await Promise.all([sent, next()]);
       else piece = await sent.then(next);

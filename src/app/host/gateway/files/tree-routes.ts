@@ -46,11 +46,19 @@ export function treeRoutes(
   const pieces = new PieceHashes();
   const pages = new FairLimiter(1);
   const hot = new HotFiles(server, currentHost);
+  let cachedFor: TreeHost | undefined;
+  // After a refounding, a height may name other content.
+  const useHost = (): TreeHost => {
+    const host = currentHost();
+    if (host !== cachedFor) responses.clear();
+    cachedFor = host;
+    return host;
+  };
   server.route({
     method: ["GET", "HEAD"],
     url: treeFileRoute.route,
     handler: (request, reply) =>
-      serveWithRetry(currentHost, {
+      serveWithRetry(useHost, {
         responses,
         hot,
         listings,

@@ -9,6 +9,13 @@ const contentRoutes = [blobRoute, bulkBlobsRoute, partRoute, restRoute].map(({ r
 /** Bound: one per response in progress; dropped with it. */
 const limiters = new WeakMap<FastifyReply, RateLimiter>();
 
+function closeSignal({ raw }: FastifyReply): AbortSignal {
+  const controller = new AbortController();
+  if (raw.destroyed) controller.abort();
+  else raw.once("close", () => controller.abort());
+  return controller.signal;
+}
+
 /** Limits the rate of all responses that carry content by digest. */
 export function limitContentRate(server: FastifyInstance, currentLimiter: () => RateLimiter): void {
   server.addHook("onRoute", (route) => {
@@ -22,7 +29,7 @@ export function limitContentRate(server: FastifyInstance, currentLimiter: () => 
       const limiter = limiters.get(reply);
       const body = limiter && Buffer.isBuffer(payload) ? Readable.from(payload) : payload;
       if (limiter === undefined || !(body instanceof Readable)) return payload;
-      return Readable.from(limiter.pace(body), { highWaterMark: 1 });
+      return Readable.from(limiter.pace(body, closeSignal(reply)), { highWaterMark: 1 });
     };
   });
 }
@@ -34,8 +41,9 @@ export function pacedWriter(
 ): (piece: Uint8Array) => Promise<void> {
   const limiter = limiters.get(reply);
   if (limiter === undefined) return write;
+  const signal = closeSignal(reply);
   return async (piece) => {
-    for await (const slice of limiter.pace([piece])) await write(slice);
+    for await (const slice of limiter.pace([piece], signal)) await write(slice);
   };
 }
 

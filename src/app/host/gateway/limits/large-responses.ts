@@ -16,6 +16,8 @@ export function enterFlow(
   bufferedBytes: number | "buffer" = 0,
 ): Flow | undefined {
   const flow = outflow.enter(request.ip, () => request.raw.socket.destroy(), bufferedBytes);
+  // The caller releases this slot together with the buffer, which may outlast the connection.
+  if (bufferedBytes === "buffer") return flow;
   if (raw.destroyed) flow?.release();
   else raw.once("close", () => flow?.release());
   return flow;
