@@ -28,7 +28,8 @@ describe("serving files of a tree over HTTP", () => {
     };
     memory = new MemoryHost(files, Object.fromEntries(links));
     server = Fastify();
-    treeRoutes(server, () => memory.host);
+    const { host } = memory;
+    treeRoutes(server, () => host);
   });
   afterEach(() => server.close());
 

@@ -39,7 +39,8 @@ export function boundedResponses(Base: typeof ServerResponse): typeof ServerResp
       const [request] = args;
       const { socket, headers } = request;
       const open = (pending.get(socket) ?? track(socket)).add(this);
-      this.once("close", () => open.delete(this));
+      // Each limit listens for the end, which exceeds the ten at which Node warns.
+      this.setMaxListeners(20).once("close", () => open.delete(this));
       if (open.size > limits.httpPipelineLengthMax) socket.destroy();
       const hasBody = "content-length" in headers || "transfer-encoding" in headers;
       if (!socket.destroyed && (hasBody || open.size > 1)) memory.meter(request, this);
