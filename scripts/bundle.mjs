@@ -224,6 +224,7 @@ await build({
     testing: "dist/testing/network/index.js",
     // Worker modules. The code that starts them looks for them in its own directory.
     "state-writer": "dist/src/io/storage/state-writer.js",
+    "check-process": "dist/src/app/host/publishing/check-process.js",
     "hash-file": "dist/src/app/client/local/hash-file.js",
     "check-ledger": "dist/src/app/client/web-root/check-ledger.js",
     worker: "dist/sim/worker.js",

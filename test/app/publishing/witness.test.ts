@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { Witness } from "../../../src/app/host/publishing/witness.ts";
+import { parseExactly } from "../../../src/app/shared/import/git/git-references.ts";
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -16,6 +17,7 @@ import {
 import type { BlobStore } from "../../../src/io/ports/index.ts";
 import { must, put } from "../../support/clients/ecosystem.ts";
 import { Upstream } from "../../support/http/upstream.ts";
+import { whenThorough } from "../../support/scope.ts";
 import { needing, needTools } from "../../support/tools.ts";
 
 describe("a writer that witnesses imports", needing("git"), () => {
@@ -41,6 +43,7 @@ describe("a writer that witnesses imports", needing("git"), () => {
     kind: "npm" | "pypi" | "git",
     url: string,
     path: string,
+    tree = "demo",
   ): Promise<string> {
     const blobs = {
       size: () => limits.blobBytesMax,
@@ -57,8 +60,8 @@ describe("a writer that witnesses imports", needing("git"), () => {
     const digest = sha256(Buffer.from(path));
     const leaf = { kind: "file", digest, size: limits.blobBytesMax, executable: false } as const;
     const changes = [{ path, leaf, expect: "anything" } as const];
-    const list = new EncodedChanges(encodeChanges({ tree: "demo", baseHeight: 0, changes }));
-    const record = { tree: "demo", source: { kind, url, observers: 3 } };
+    const list = new EncodedChanges(encodeChanges({ tree, baseHeight: 0, changes }));
+    const record = { tree, source: { kind, url, observers: 3 } };
     const update = { id: digest, record } as unknown as SignedUpdate;
     assert.equal(await witness.verify(update, list, () => false), false);
     return detail;
@@ -74,6 +77,33 @@ describe("a writer that witnesses imports", needing("git"), () => {
       ["git", repository, "packed-refs"],
     ] as const)
       assert.match(await reported(kind, url, path), /longer than the source can have it/, path);
+  });
+
+  test("refuses a part of a registry import, which would escape the rules of a repository", async () => {
+    assert.match(
+      await reported("npm", `${upstream.url}/npm`, "a", "demo~s0000001"),
+      /cannot be staged/,
+    );
+  });
+
+  test("outlasts a document that exhausts the memory of its parser", whenThorough, async () => {
+    await put(join(work, "npm/huge/index.json"), `[${"{},".repeat(20e6)}0]`);
+    assert.match(
+      await reported("npm", `${upstream.url}/npm`, "huge/index.json"),
+      /too much memory/,
+    );
+  });
+
+  test("git: a list of references has each name once, and nothing else", () => {
+    for (const [path, text, size] of [
+      ["info/refs", "1\tmain\n2\tv1\n3\tv1^{}\n", 3],
+      ["info/refs", "9\tmain\n1\tmain\n", undefined],
+      ["info/refs", "text\n1\tmain\n", undefined],
+      ["packed-refs", "# pack-refs with: peeled fully-peeled sorted \n2 v1\n^3\n", 2],
+      ["packed-refs", "9 main\n1 main\n", undefined],
+      ["packed-refs", "# text\n1 main\n", undefined],
+    ] as const)
+      assert.equal(parseExactly(path, text)?.size, size, text);
   });
 
   /** Makes a repository with one commit. Returns its address, and claims about its pack and index. */

@@ -1,9 +1,10 @@
 import { createWriteStream } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BoundedMap, CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
+import { sha256Text } from "../../../core/crypto/index.ts";
 import {
   type ChangeList,
   type EncodedChanges,
@@ -13,17 +14,25 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { WitnessReport } from "../../shared/api/index.ts";
-import { runInSlices } from "../../shared/async/index.ts";
-import type { Claim, Mismatch, UpdateContent } from "../../shared/import/index.ts";
-import { isBookkeeping, markerDirectory } from "../../shared/repository-layout/index.ts";
+import { Limiter, runInSlices } from "../../shared/async/index.ts";
+import type { Mismatch, UpdateContent } from "../../shared/import/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { checkInProcess } from "./isolated-check.ts";
+import { checkSource } from "./source-check.ts";
 import type { CurrentTrees } from "./stored-repository.ts";
 import { storedRepository } from "./stored-repository.ts";
 
+type Setting = Config["import"][number];
+
 /** Delays before a source that differed is checked again, milliseconds; the last one repeats. */
 const retryDelaysMs = [2_000, 10_000, 60_000, 600_000, 3_600_000] as const;
-const checksAtOnce = 4;
+/** Kinds whose check only hashes a stream. The others parse what a source sends, or run a program. */
+const streamedKinds: readonly string[] = ["dir", "http", "apt"];
+/** Kinds whose files are checked one by one. The others need the whole update, and the tree that it changes. */
+const stagedKinds: readonly string[] = [...streamedKinds, "rsync"];
+/** A check may outlast its update until it is this old, so that a slow writer completes its clone. Milliseconds. */
+const lingerMs = 3_600_000;
 const mismatchesShownMax = 5;
 const reportsMax = 1024;
 
@@ -46,9 +55,8 @@ export class Witness {
   readonly #running = new Map<Digest, Promise<boolean>>();
   readonly #reports = new BoundedMap<Digest, WitnessReport>(reportsMax, "oldest");
   readonly #stop = new AbortController();
-  /** Bound: one per check in `#running` beyond `checksAtOnce` (4). */
-  readonly #waiting: (() => void)[] = [];
-  #activeChecks = 0;
+  /** Bound: the `[[import]]` settings. Their queues have the checks in `#running`. */
+  readonly #queues = new Map<Setting, Limiter>();
   #cleanup: Promise<void> | undefined;
 
   constructor({
@@ -114,11 +122,15 @@ export class Witness {
       this.#report(update.id, "not-asked", "this host's [[import]] settings name no such source");
       return false;
     }
+    if ((target !== tree || changes.value.stage) && !stagedKinds.includes(configured.kind)) {
+      this.#report(update.id, "refused", "an import of this kind cannot be staged in parts");
+      return false;
+    }
     for (let i = 0; !hasOutcome() && !this.#stop.signal.aborted; i++) {
       this.#report(update.id, "looking", "");
-      const mismatches = await this.#limited(() => this.#check(configured, changes.value)).catch(
-        (error) => [{ path: "", why: messageOf(error) }],
-      );
+      const mismatches = await this.#queueOf(configured)
+        .run(() => this.#check(configured, changes.value, hasOutcome))
+        .catch((error) => [{ path: "", why: messageOf(error) }]);
       if (mismatches.length === 0) {
         this.#report(update.id, "seen", "");
         return true;
@@ -132,60 +144,46 @@ export class Witness {
     return false;
   }
 
-  /** Limits concurrent checks, because publishers could otherwise make this host flood a source. */
-  async #limited<T>(work: () => Promise<T>): Promise<T> {
-    while (this.#activeChecks >= checksAtOnce)
-      await new Promise<void>((done) => this.#waiting.push(done));
-    this.#activeChecks++;
-    try {
-      return await work();
-    } finally {
-      this.#activeChecks--;
-      this.#waiting.shift()?.();
-    }
-  }
-
-  /** Removes what an interrupted check left behind. */
-  async #removeLeftovers(): Promise<void> {
-    await mkdir(this.#workDirectory, { recursive: true });
-    for (const name of await readdir(this.#workDirectory))
-      if (/^(look|git|rsync)-/.test(name))
-        await rm(join(this.#workDirectory, name), { recursive: true, force: true });
+  /** Each source has one check at a time, so publishers cannot flood it, and it delays no other. */
+  #queueOf(setting: Setting): Limiter {
+    const queue = this.#queues.get(setting) ?? new Limiter(1, Number.POSITIVE_INFINITY);
+    this.#queues.set(setting, queue);
+    return queue;
   }
 
   async #check(
-    { tree, kind, url, from = url, also }: Config["import"][number],
-    { changes, stage }: ChangeList,
+    setting: Setting,
+    { changes }: ChangeList,
+    hasOutcome: () => boolean,
   ): Promise<readonly Mismatch[]> {
-    // Removed files are not checked: there is no content to compare, and older heights keep them.
-    const claims = changes.flatMap(({ path, leaf }): Claim[] =>
-      leaf === undefined ? [] : [{ path, leaf }],
+    if (this.#stop.signal.aborted || hasOutcome())
+      return [{ path: "", why: "the check was abandoned" }];
+    const work = join(this.#workDirectory, directoryOf(setting));
+    await mkdir(work, { recursive: true });
+    this.#cleanup ??= removeLeftovers(
+      this.#workDirectory,
+      (name) => !this.#imports.map(directoryOf).includes(name),
     );
-    this.#cleanup ??= this.#removeLeftovers().catch((error) => {
-      // The next check tries again.
-      this.#cleanup = undefined;
-      throw error;
-    });
     await this.#cleanup;
-    const scratch = await mkdtemp(join(this.#workDirectory, "look-"));
+    await removeLeftovers(work, (name) => /^(look|git|rsync)-/.test(name));
+    const scratch = await mkdtemp(join(work, "look-"));
+    const content = this.#updateContent(changes, scratch);
+    const before = this.#trees && storedRepository(this.#trees, this.#blobs, setting.tree);
+    const check = { setting, changes, content, before };
+    const endMs = performance.now() + lingerMs;
     try {
-      // Loaded on first use. Most hosts never need it, and it takes longer to load than everything else.
-      const { openSource } = await import("../../shared/import/index.ts");
-      const source = await openSource({ kind, url: from, known: url, also });
-      const content = this.#updateContent(claims, scratch);
-      const before = this.#trees && storedRepository(this.#trees, this.#blobs, stage?.name ?? tree);
-      const isRepository =
-        changes.some(({ path }) => isBookkeeping(path)) || (await before?.entry(markerDirectory));
-      if (!before || !isRepository || !source.lookUp) return await source.witness(claims, content);
-      const { witnessRepository } = await import("../../shared/packages/index.ts");
-      return await witnessRepository({ source, kind, changes, content, before });
+      if (streamedKinds.includes(setting.kind)) return await checkSource(check);
+      return await checkInProcess(
+        check,
+        () => this.#stop.signal.aborted || (performance.now() > endMs && hasOutcome()),
+      );
     } finally {
       await rm(scratch, { recursive: true, force: true });
     }
   }
 
-  #updateContent(claims: readonly Claim[], scratch: string): UpdateContent {
-    const leaves = new Map(claims.map(({ path, leaf }) => [path, leaf]));
+  #updateContent(changes: ChangeList["changes"], scratch: string): UpdateContent {
+    const leaves = new Map(changes.map(({ path, leaf }) => [path, leaf]));
     const digestOf = (path: string): Digest => {
       const leaf = leaves.get(path);
       if (leaf?.kind !== "file")
@@ -194,7 +192,7 @@ export class Witness {
     };
     let count = 0;
     return {
-      work: this.#workDirectory,
+      work: dirname(scratch),
       bytes: async (path, max) => {
         const digest = digestOf(path);
         if ((this.#blobs.size(digest) ?? 0) <= max) return this.#blobs.read(digest);
@@ -217,6 +215,19 @@ export class Witness {
     this.#reports.set(id, { state, detail });
     if (state !== "looking") this.#log.info({ update: id, state, detail }, "checked a source");
   }
+}
+
+function directoryOf({ tree, kind, url }: Setting): string {
+  return sha256Text(`${tree} ${kind} ${url}`);
+}
+
+/** Never rejects: what cannot be removed must not prevent a check. */
+async function removeLeftovers(
+  directory: string,
+  isLeftover: (name: string) => boolean,
+): Promise<void> {
+  for (const name of (await readdir(directory).catch(() => [])).filter(isLeftover))
+    await rm(join(directory, name), { recursive: true, force: true }).catch(() => undefined);
 }
 
 function describeMismatches(mismatches: readonly Mismatch[]): string {

@@ -107,7 +107,13 @@ export class RsyncSource implements Source {
     const directory = await mkdtemp(join(work, "rsync-"));
     try {
       const flags = ["--links", "--executability", "--files-from=-", "--from0"];
-      await run("rsync", [...connectionFlags(), ...flags, "--", this.#url, directory], {
+      const largest = claims.reduce(
+        (max, { leaf }) => Math.max(max, leaf.kind === "file" ? leaf.size : 0),
+        1,
+      );
+      // A read-only directory could not be removed.
+      const bounds = [`--max-size=${largest}`, "--chmod=Du+rwx,Fu+rw"];
+      await run("rsync", [...connectionFlags(), ...flags, ...bounds, "--", this.#url, directory], {
         input: claims.map(({ path }) => path).join("\0"),
         allowedExitCodes: [exitPartialTransfer, exitFilesVanished],
         hoursMax: transferHoursMax,

@@ -8,7 +8,7 @@ export function parseReferences(text: string, separator: string): ReadonlyMap<st
 }
 
 /** Parses `packed-refs`: lines `ID NAME`, each optionally followed by `^ID`. */
-export function parsePackedRefs(text: string): ReadonlyMap<string, string> {
+function parsePackedRefs(text: string): ReadonlyMap<string, string> {
   const references = new Map<string, string>();
   let last = "";
   for (const line of text.split("\n")) {
@@ -22,4 +22,16 @@ export function parsePackedRefs(text: string): ReadonlyMap<string, string> {
     references.set(last, line.slice(0, space));
   }
   return references;
+}
+
+/** Parses a published list, unless it has anything else that git may read differently, such as a repeated name. */
+export function parseExactly(path: string, text: string): ReadonlyMap<string, string> | undefined {
+  const isPacked = path === "packed-refs";
+  const references = isPacked ? parsePackedRefs(text) : parseReferences(text, "\t");
+  const lines = Array.from(references, ([name, id]) => {
+    if (!isPacked) return `${id}\t${name}\n`;
+    return name.endsWith("^{}") ? `^${id}\n` : `${id} ${name}\n`;
+  });
+  const header = /^# pack-refs with:( peeled)?( fully-peeled)?( sorted)? ?\n/;
+  return lines.join("") === (isPacked ? text.replace(header, "") : text) ? references : undefined;
 }

@@ -30,7 +30,7 @@ import {
 } from "./git-clone.ts";
 import { findExternalContent } from "./git-notes.ts";
 import { listPacks, packsToPublish } from "./git-packs.ts";
-import { parsePackedRefs, parseReferences } from "./git-references.ts";
+import { parseExactly, parseReferences } from "./git-references.ts";
 
 const looseBytesMax = 1024 * 1024 * 1024;
 /** Maximum length of `objects/info/packs`, which has 55 bytes for each pack of SHA-1 objects. */
@@ -201,9 +201,9 @@ function matchesClone(path: string, text: string, { local, remote }: CheckContex
       text === local.head || (remote.head === undefined && /^ref: refs\/heads\/\S+\n$/.test(text))
     );
   if (path === "objects/info/packs") return /^(P pack-[0-9a-f]{40,64}\.pack\n)*\n?$/.test(text);
-  const claimed = path === "info/refs" ? parseReferences(text, "\t") : parsePackedRefs(text);
+  const claimed = parseExactly(path, text);
   return (
-    claimed.size === references.size &&
+    claimed?.size === references.size &&
     [...claimed].every(([name, id]) => references.get(name) === id)
   );
 }

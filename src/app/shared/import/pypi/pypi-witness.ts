@@ -52,11 +52,10 @@ function isSameStatus(claimed: Project["status"], actual: Project["status"]): bo
   );
 }
 
-/** What smalti 0.2 reads in an HTML page. Its importers publish such pages. */
+/** What smalti 0.2 reads in an HTML page. Its importers publish such pages. Dropping a yank is not accepted. */
 const asReadByRelease02 = (file: ProjectFile): ProjectFile => ({
   ...file,
   requiresPython: undefined,
-  yanked: undefined,
   metadata: undefined,
 });
 
