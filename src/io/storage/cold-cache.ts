@@ -1,7 +1,7 @@
 import { constants, type Stats } from "node:fs";
 import { mkdir, open, stat, truncate } from "node:fs/promises";
 import { dirname } from "node:path";
-import { BoundedMap, BoundedSet } from "../../core/base/index.ts";
+import { BoundedMap } from "../../core/base/index.ts";
 import { diskSpace, syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError, DiskFullError } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
@@ -48,8 +48,6 @@ export class ColdCache {
   readonly #lastUsedMs = new BoundedMap<string, number>(trackedFilesMax, "oldest");
   /** Ranges that are being restored. Bound: one per range that a read is waiting for. */
   readonly #restoring = new Map<string, Promise<boolean>>();
-  /** Files that this process has uploaded, and not evicted since. */
-  readonly #uploaded = new BoundedSet<string>(trackedFilesMax, "oldest");
   /** Reads that rely on restored bytes. Bound: the reads in progress. */
   readonly #reads = new Set<{ readonly name: string }>();
   /** How many evictions have begun. */
@@ -88,8 +86,7 @@ export class ColdCache {
   }
 
   /** Counts the local bytes of a file that was just uploaded. */
-  onUploaded(name: string, bytes: number): void {
-    this.#uploaded.add(name);
+  onUploaded(bytes: number): void {
     this.#localBytes += bytes;
   }
 
@@ -263,8 +260,7 @@ export class ColdCache {
     const stats = await stat(this.#path(name)).catch(() => undefined);
     // A file with a second hard link is the base of a recipe (delta) that has not been expanded yet.
     if (stats === undefined || stats.blocks === 0 || stats.nlink > 1) return;
-    const verdict = this.#uploaded.has(name) ? "evict" : await this.#compare(name, size, stats);
-    this.#uploaded.delete(name);
+    const verdict = await this.#compare(name, size, stats);
     // Bytes may be evicted only once the index entry that places them in the bucket is durable.
     await this.#deps.index.flushed();
     // In the meantime the file may have been used, or replaced by one that is not in the bucket.

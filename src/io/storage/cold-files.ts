@@ -351,7 +351,7 @@ export class ColdFiles {
         throw error;
       });
     this.#index.set(name, stats.size);
-    this.cache.onUploaded(name, stats.size);
+    this.cache.onUploaded(stats.size);
     // The file may have been removed during the upload.
     const stillExists = (await unlessAbsent(this.#path(name), stat))?.size === stats.size;
     if (!stillExists) this.scheduleDeletion(name);

@@ -314,6 +314,8 @@ export class FileRecordLog implements RecordLog {
     if (target === undefined || segment >= this.#segments.length - 1)
       throw logCorruptError(this.#options.directory, 0, `segment ${segment} is not sealed`);
     await target.handle.truncate(0);
+    // A power cut must not undo an erasure.
+    await target.handle.datasync();
   }
 
   async close(): Promise<void> {

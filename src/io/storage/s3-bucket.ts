@@ -1,4 +1,6 @@
-import { openAsBlob } from "node:fs";
+import { createReadStream } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { S3mini, S3ServiceError } from "s3mini";
 import { Backoff, CodedError } from "../../core/base/index.ts";
@@ -26,6 +28,8 @@ const partsMax = 9000;
 const attemptsMax = 5;
 /** Exponential backoff between attempts. Each actual delay is random, between zero and the current step. */
 const retryDelay = { firstMs: 400, maxMs: 3200 };
+const partsAtOnce = 4;
+const mediaType = "application/octet-stream";
 const pageSize = 1000;
 /** Longest page of a listing. A key has at most 1024 bytes, and XML may take six for each. */
 const documentBytesMax = 16 * 1024 * 1024;
@@ -48,13 +52,8 @@ export function openS3Bucket(options: S3Options): Bucket {
     close: () => requests.close(),
     put: async (name, { path, bytes }) => {
       await withRetries(requests, address, async () => {
-        const isLong = bytes > partBytes * partsMax;
-        const uploader = isLong ? createClient(options, send, Math.ceil(bytes / partsMax)) : client;
-        const { status } = await uploader.putAnyObject(
-          objectKey(name),
-          await openAsBlob(path),
-          "application/octet-stream",
-        );
+        if (bytes > partBytes) return putInParts(client, objectKey(name), { path, bytes });
+        const { status } = await client.putObject(objectKey(name), await readFile(path), mediaType);
         if (status !== 200) throw new BucketError(address, `HTTP ${status}`);
       });
       // A proxy may respond with 200 and a login page. The local bytes are evicted afterwards, so the stored size is
@@ -91,11 +90,47 @@ export function openS3Bucket(options: S3Options): Bucket {
   };
 }
 
-function createClient(
-  { endpoint, bucket, region }: S3Options,
-  send: typeof fetch,
-  minPartSize = partBytes,
-): S3mini {
+/** The library's own multipart upload needs a `Blob`, whose size Node 20 cuts to 32 bits. */
+async function putInParts(
+  client: S3mini,
+  key: string,
+  { path, bytes }: { readonly path: string; readonly bytes: number },
+): Promise<void> {
+  const length = Math.max(partBytes, Math.ceil(bytes / partsMax));
+  const count = Math.ceil(bytes / length);
+  const id = await client.getMultipartUploadId(key, mediaType);
+  const putPart = async (i: number): ReturnType<S3mini["uploadPart"]> => {
+    const part = await buffer(
+      createReadStream(path, {
+        start: i * length,
+        end: (i + 1) * length - 1,
+        highWaterMark: partBytes,
+      }),
+    );
+    const put = (): ReturnType<S3mini["uploadPart"]> => client.uploadPart(key, id, part, i + 1);
+    // One failed request must not repeat the whole file.
+    return put().catch(put).catch(put);
+  };
+  try {
+    const parts = [];
+    while (parts.length < count) {
+      const first: number = parts.length;
+      parts.push(
+        ...(await Promise.all(
+          Array.from({ length: Math.min(partsAtOnce, count - first) }, (_, i) =>
+            putPart(first + i),
+          ),
+        )),
+      );
+    }
+    await client.completeMultipartUpload(key, id, parts);
+  } catch (error) {
+    await client.abortMultipartUpload(key, id).catch(() => undefined);
+    throw error;
+  }
+}
+
+function createClient({ endpoint, bucket, region }: S3Options, send: typeof fetch): S3mini {
   return new S3mini({
     endpoint: `${endpoint.replace(/\/+$/, "")}/${bucket}`,
     region,
@@ -103,7 +138,6 @@ function createClient(
     accessKeyId: "",
     secretAccessKey: "",
     fetch: send,
-    minPartSize,
   });
 }
 
