@@ -84,3 +84,11 @@ function capLease(certified: CertifiedCheckpoint, endMs: number): CertifiedCheck
   const leaseMaxS = Math.ceil(endMs / 1000) + clockSkewS;
   return { ...certified, leaseS: Math.min(certified.leaseS, leaseMaxS) };
 }
+
+/** Whether a log ends before the current epoch. Its state cannot be the newest, and a former committee may have invented it. */
+export function isFromPastEpoch(
+  { parent }: Network,
+  { logSize }: { readonly logSize: number },
+): boolean {
+  return logSize < (parent?.at.size ?? 0);
+}

@@ -7,7 +7,7 @@
  * consistency of the transparency log, a snapshot, and messages that execution skipped.
  */
 
-export { type Trust, verifyCertified } from "./certified.ts";
+export { isFromPastEpoch, type Trust, verifyCertified } from "./certified.ts";
 export {
   type Consistent,
   checkConsistency,

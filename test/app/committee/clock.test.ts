@@ -189,6 +189,7 @@ describe("the clocks of four writers", () => {
     ahead = [yearMs, yearMs, yearMs, yearMs];
     const head = {
       height: 1,
+      note: "",
       logSize: 5,
       logRoot: new Uint8Array(32),
       leaseS: Math.floor(real() / 1000) - 100,
@@ -197,7 +198,8 @@ describe("the clocks of four writers", () => {
     t.mock.method(client, "newestHead", async () => head);
     const keeper = (maxAgeS: number) =>
       new HeadCache(client, {
-        maxAgeS: maxAgeS,
+        trust,
+        maxAgeS,
         clock: new WritersClock(trust, {}),
         saved: { advance: () => undefined } as never,
       });

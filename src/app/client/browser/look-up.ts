@@ -12,6 +12,7 @@ import { Ed25519Verifier } from "../../../core/crypto/index.ts";
 import { chunksDigest, type Entry, type NamedEntry } from "../../../core/mirror/index.ts";
 import {
   checkPathProof,
+  isFromPastEpoch,
   type ProvenPath,
   type Trust,
   verifyHead,
@@ -44,6 +45,7 @@ export interface VerifiedLookup {
 }
 
 interface Lookup extends VerifiedLookup {
+  readonly network: Trust["network"];
   /** Whether a wrong response may be due to an unfinished update of a static mirror. */
   isLate?(response: Fetched, digest: Digest): Promise<boolean>;
 }
@@ -93,7 +95,8 @@ export async function lookUp(
     ? inMirror(target, response).catch(asFailure)
     : inProof(target, new TextDecoder().decode(response)));
   if (!found.ok) return found;
-  const { proven } = found.value;
+  const { proven, network } = found.value;
+  if (isFromPastEpoch(network, proven)) return fail("STALE", "the state is of an earlier epoch");
   if (Date.now() / 1000 - proven.leaseS > maxAgeS)
     return fail("STALE", `no quorum confirmed state ${proven.height} for ${maxAgeS} s`);
   return proven.path === path
@@ -119,6 +122,7 @@ async function inProof({ known, server, path }: Target, text: string): Promise<R
     return fail("NOT_NEWEST", `state ${height} is not the newest one that ${server} proves`);
   return ok({
     proven: claimed.value,
+    network,
     epoch: network.epoch,
     url: `${server}/@${height}/${encodePath(path)}`,
     chunkList: async () => {
@@ -171,6 +175,7 @@ async function inMirror(
   const slot = await findPath(state, path);
   return ok({
     proven: proven.value,
+    network: trust.network,
     epoch: trust.network.epoch,
     list: async () =>
       slot?.entry.kind === "directory"

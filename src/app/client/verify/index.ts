@@ -58,6 +58,7 @@ export { proofOfHead, trustOfHead } from "./trust/head-proofs.ts";
 export {
   ForkError,
   type HighWaterMark,
+  isAbandoned,
   isNewer,
   MarkFile,
   type MarkStore,

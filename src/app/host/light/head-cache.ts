@@ -1,12 +1,14 @@
 import { hasCode } from "../../../core/base/index.ts";
 import { MissingNodeError } from "../../../core/mirror/index.ts";
-import type { VerifiedHead } from "../../../core/proof/index.ts";
+import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import {
   checkAge,
+  isAbandoned,
   isNewer,
   type MirrorClient,
   NoHonestServerError,
   type NoticeBoard,
+  StaleError,
   type WritersClock,
 } from "../../client/verify/index.ts";
 import { viewOfState } from "../../client/view/index.ts";
@@ -19,6 +21,8 @@ const usableMs = 15_000;
 const pinnedMax = 256;
 
 interface HeadCacheOptions {
+  /** That of the client, which advances it. */
+  readonly trust: Trust;
   readonly maxAgeS: number;
   readonly clock: Pick<WritersClock, "nowMs">;
   readonly saved: SavedHead;
@@ -27,6 +31,7 @@ interface HeadCacheOptions {
 /** Keeps the newest verified state up to date while there are requests, and caches past states that were requested. */
 export class HeadCache {
   readonly #client: MirrorClient;
+  readonly #trust: Trust;
   readonly #saved: SavedHead;
   readonly #maxAgeS: number;
   readonly #clock: Pick<WritersClock, "nowMs">;
@@ -38,7 +43,8 @@ export class HeadCache {
   #refreshing: Promise<void> | undefined;
   #lastError: Error | undefined;
 
-  constructor(client: MirrorClient, { maxAgeS, clock, saved }: HeadCacheOptions) {
+  constructor(client: MirrorClient, { trust, maxAgeS, clock, saved }: HeadCacheOptions) {
+    this.#trust = trust;
     this.#saved = saved;
     this.#client = client;
     this.#maxAgeS = maxAgeS;
@@ -79,6 +85,7 @@ export class HeadCache {
     const ageMs = performance.now() - this.#refreshedAtMs;
     if (ageMs > freshMs) this.#refreshing ??= this.#refresh();
     if (this.#head === undefined || ageMs > usableMs) await this.#refreshing;
+    this.#refuseAbandoned();
     const head = this.#head;
     if (head === undefined)
       throw this.#lastError ?? new NoHonestServerError("the newest state", [], []);
@@ -93,9 +100,24 @@ export class HeadCache {
     return head;
   }
 
+  /** Many caches are keyed by height, so a proxy that has served another history must start again. */
+  #refuseAbandoned(): void {
+    const trust = this.#trust;
+    const [head, { fallback }] = [this.#head, this.#saved];
+    if (fallback && isAbandoned(trust, fallback)) this.#saved.fallback = undefined;
+    if (head === undefined) return;
+    this.#saved.fallback = undefined;
+    if (isAbandoned(trust, head))
+      throw new StaleError(
+        "REFOUNDED",
+        `the network has continued without height ${head.height}, which this proxy has served; run smalti epoch accept, and restart the proxy`,
+      );
+  }
+
   async #refresh(): Promise<void> {
     try {
       const fetched = await this.#client.newestHead();
+      this.#refuseAbandoned();
       const known = this.#head ?? this.#saved.fallback;
       const head = known && isNewer(known, fetched) ? known : fetched;
       await this.#accept(head, known);

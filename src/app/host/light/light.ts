@@ -3,6 +3,7 @@ import type { FastifyInstance } from "fastify";
 import { messageOf } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import {
+  EpochTrust,
   type Lie,
   type LogWitnessOptions,
   MarkFile,
@@ -58,7 +59,8 @@ export interface RunningLight {
  * whatever server it came from. Throws if it cannot listen, or if neither a server nor its cache proves a state.
  */
 export async function openLight(options: LightOptions): Promise<RunningLight> {
-  const { trust, servers, stateDirectory, maxAgeS, onLie } = options;
+  const { servers, stateDirectory, maxAgeS, onLie } = options;
+  const trust = options.trust instanceof EpochTrust ? options.trust : new EpochTrust(options.trust);
   const dishonest = new DishonestServers({ directory: stateDirectory, trust, servers });
   const recorded = await dishonest.load();
   const { marks = new MarkFile(stateDirectory, trust.network.group) } = options;
@@ -87,7 +89,7 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
   );
   // The saved state has no cosignatures of witnesses.
   await saved.load(trust, options.cache && !options.logWitnesses ? marks : undefined);
-  const heads = new HeadCache(client, { maxAgeS, clock, saved });
+  const heads = new HeadCache(client, { trust, maxAgeS, clock, saved });
   const content = await openContent({ client, heads }, options.cache);
   const host = new LightHost({
     ...options,

@@ -1,5 +1,6 @@
 import { CodedError, type Digest } from "../../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../../core/proof/index.ts";
+import { isFromPastEpoch, verifyHead } from "../../../../core/proof/index.ts";
 import { fanOut, OrderedSelector } from "../../../shared/http/index.ts";
 import type { EpochTrust } from "../trust/epoch-trust.ts";
 import { findConvicted } from "../trust/evidence.ts";
@@ -110,10 +111,8 @@ export class HeadReader {
     const acceptsAnyAge = this.#maxAgeS === Number.POSITIVE_INFINITY;
     const now = acceptsAnyAge ? undefined : this.#clock?.nowMs();
     const newest = (await this.#newestReported()) ?? (await this.#certifiedHead());
-    // A state from before the current epoch cannot be the newest.
     const { network } = this.#trust;
-    const isFromPastEpoch = newest.logSize < (network.parent?.at.size ?? 0);
-    if (isFromPastEpoch) throw pastEpochError(newest.height, network.epoch);
+    if (isFromPastEpoch(network, newest)) throw pastEpochError(newest.height, network.epoch);
     const witnessed = this.witnessed && (await this.witnessed.upTo(newest));
     onCandidate(witnessed ?? newest);
     await this.#serialise(() => this.#checkAndStoreMark(newest, witnessed?.height));
@@ -126,13 +125,27 @@ export class HeadReader {
   async #newestReported(): Promise<VerifiedHead | undefined> {
     let newest: VerifiedHead | undefined;
     const heads = new Map<string, unknown>();
-    for (const [server, { verified, json }] of await this.#collectHeads()) {
+    for (const [server, { verified, json }] of await this.#currentHeads()) {
       heads.set(server, json);
       if (newest === undefined || isNewer(verified, newest)) newest = verified;
     }
     for (const [server, detail] of await findConvicted(this.#trust, heads))
       this.#pool.lie(server, "CONVICTED", detail);
     return newest;
+  }
+
+  /** Returns the heads that are valid in the newest epoch that any server has proven, whichever responded first. */
+  async #currentHeads(): Promise<Iterable<readonly [string, ReceivedHead]>> {
+    const trust = this.#trust;
+    const before = trust.network;
+    let heads = await this.#collectHeads();
+    // A server in a later epoch needs further requests, so it would lose against stale ones.
+    if (await trust.settle(this.#firstGrace.maxMs)) heads = await this.#collectHeads();
+    if (trust.network === before) return heads;
+    return [...heads].filter(([, { json, verified }]) => {
+      const again = verifyHead(trust, json);
+      return again.ok && again.value.leaseS === verified.leaseS;
+    });
   }
 
   /** Collects the heads of all servers that respond within a grace period after the first response. */
@@ -174,7 +187,7 @@ export class HeadReader {
   /** Returns `root`, that of the takedown notices at a state, or that of later ones that this client has read. */
   latestNotices(head: VerifiedHead, root: Digest | undefined): Promise<Digest | undefined> {
     // A committee that has ended could have invented the state.
-    const isFromPastEpoch = head.logSize < (this.#trust.network.parent?.at.size ?? 0);
+    const isPast = isFromPastEpoch(this.#trust.network, head);
     return this.#serialise(async () => {
       const stored = await this.#marks?.read();
       // The heights of a lost history say nothing about those of the new one.
@@ -183,7 +196,7 @@ export class HeadReader {
       const mark = withSeen(stored, head);
       const seen = mark.notices;
       if (seen !== undefined && seen.height >= head.height) return seen.root;
-      if (root !== undefined && root !== seen?.root && !isFromPastEpoch)
+      if (root !== undefined && root !== seen?.root && !isPast)
         await this.#marks?.write({ ...mark, notices: { root, height: head.height } });
       return root ?? seen?.root;
     });

@@ -28,6 +28,9 @@ export class EpochTrust implements Trust {
   /** Resolves once the hops found so far are stored. */
   #pendingWrites: Promise<void> = Promise.resolve();
 
+  /** Bound: the requests in progress. */
+  readonly #advancing = new Set<Promise<void>>();
+
   constructor({ network, verifier, hops = [] }: Trust, store?: HopStore) {
     this.#network = network;
     this.verifier = verifier;
@@ -60,19 +63,37 @@ export class EpochTrust implements Trust {
     options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
   ): Promise<boolean> {
     const { epoch } = this.#network;
-    const fetched = await fetchHops(server, this, options);
-    // Serialised: a concurrent call with fewer hops must not replace what is stored.
-    const applied = this.#pendingWrites.then(() => this.#apply(fetched));
-    this.#pendingWrites = applied.catch(() => undefined);
-    await applied;
+    const advancing = fetchHops(server, this, options).then((fetched) => {
+      // Serialised: a concurrent call with fewer hops must not replace what is stored.
+      const applied = this.#pendingWrites.then(() => this.#apply(fetched));
+      this.#pendingWrites = applied.catch(() => undefined);
+      return applied;
+    });
+    this.#advancing.add(advancing);
+    await advancing.finally(() => this.#advancing.delete(advancing));
+    return this.#network.epoch > epoch;
+  }
+
+  /** Waits up to `timeoutMs` for the hops that are being fetched. Returns whether the epoch has advanced meanwhile. */
+  async settle(timeoutMs: number): Promise<boolean> {
+    const { epoch } = this.#network;
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      void Promise.allSettled(this.#advancing).then(() => resolve(clearTimeout(timer)));
+    });
     return this.#network.epoch > epoch;
   }
 
   async #apply(fetched: readonly VerifiedHop[]): Promise<void> {
     const newer = fetched.filter(({ from }) => from.epoch >= this.#network.epoch);
-    const newest = newer.at(-1)?.to;
-    if (newest === undefined) return;
-    const hops = [...this.#hops, ...newer.map(({ wire }) => wire)];
+    const wires = newer.map(({ wire }) => wire);
+    // A concurrent call may have led to another epoch of the same number, which these hops do not continue.
+    const newest =
+      newer[0]?.from === this.#network
+        ? newer.at(-1)?.to
+        : walkHops({ network: this.#network, verifier: this.verifier }, wires);
+    if (newest === undefined || newest.epoch === this.#network.epoch) return;
+    const hops = [...this.#hops, ...wires.slice(0, newest.epoch - this.#network.epoch)];
     await this.#store?.write(hops);
     this.#network = newest;
     this.#hops = hops;

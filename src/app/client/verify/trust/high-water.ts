@@ -17,6 +17,7 @@ import {
 import { epochOf, lineageOf } from "../../../../core/committee/index.ts";
 import { readNote, verifyConsistency } from "../../../../core/crypto/index.ts";
 import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
+import { verifyCertified } from "../../../../core/proof/index.ts";
 import { replaceFile } from "../../../../io/files/index.ts";
 
 /** The newest head that a client has seen. The client rejects older heads as a rollback. */
@@ -275,6 +276,11 @@ export function refoundingAfter(trust: Trust, mark: HighWaterMark): StaleError |
     "REFOUNDED",
     `the committee of epoch ${refounded.epoch - 1} was lost, and ${refounded.parent?.at.refounded?.signers.length} administrators refounded the network from leaf ${refounded.parent?.at.size}; this client has seen leaf ${mark.logSize}, height ${mark.height}: everything published in between is lost. To continue: smalti epoch accept`,
   );
+}
+
+/** Whether a state that once verified is no part of the history that led to the current epoch. */
+export function isAbandoned(trust: Trust, { note }: VerifiedHead): boolean {
+  return epochOfNote(note, trust) < trust.network.epoch && !verifyCertified(trust, note).ok;
 }
 
 /** Epoch of a checkpoint; −1 if it is of the group from which this one split off, which counts its own epochs. */
