@@ -163,7 +163,8 @@ async function changeRights(
       `${JSON.stringify(invalid)} is not a valid tree pattern: separate names with spaces; docs/reference/cli.md lists all forms`,
     );
   const trust = await loadNewestTrust(options);
-  await warnOfLostRights([key, trees], options, trust);
+  for (const one of [key, ...(options.with ?? [])])
+    await warnOfLostRights([one, trees], options, trust);
   const administrator = await loadRoleKey(options, "administrator");
   const { name, perHour, with: others = [], needs = 1, until } = options;
   const hasConditions = others.length > 0 || until !== undefined || needs > 1;

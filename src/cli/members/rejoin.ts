@@ -60,12 +60,28 @@ export async function rejoin(options: CommonOptions & { readonly other: string }
   const writers = selectServers(options, to);
   await admitGroup(writers, split);
   const from = new EpochTrust({ network: theirs.value, verifier });
-  const rows = await resubmitAll({ to, writers, from, other }, split.plan.parent.height);
+  // The last checkpoint before the split may have reached only one group.
+  const since = Math.min(split.plan.parent.height, await foundingHeight(to, writers));
+  const rows = await resubmitAll({ to, writers, from, other }, since);
   if (options.output === "json") return printJson(rows);
   if (rows.length === 0) return printLine("the other group has published nothing since the split");
   printTable(
     ["their height", "tree", "update", "outcome here"],
     rows.map(({ height, tree, id, outcome }) => [String(height), tree, id.slice(0, 16), outcome]),
+  );
+}
+
+/** Returns the height with which this group began, from its founding document. */
+async function foundingHeight(trust: Trust, writers: readonly string[]): Promise<number> {
+  for (const writer of writers) {
+    const response = await call(writer, splitsEndpoint, {}).catch(() => undefined);
+    for (const split of response?.groups.map((row) => provenSplit(row, trust)) ?? [])
+      if (split.ok && split.value.group.group === trust.network.group)
+        return split.value.group.plan.parent.height;
+  }
+  throw new CodedError(
+    "NO_SERVER",
+    "no writer shows the founding document of this group; name a founder with --from",
   );
 }
 
@@ -183,8 +199,10 @@ async function resubmitOne(
       `the update ${id} did not produce height ${height}`,
     );
   const wire = fromBase64(String((settled.receipt as JsonObject)["record"])) ?? new Uint8Array(0);
-  const notice = readTakedown(wire, from.network.group, from.verifier);
-  if (notice.ok) {
+  const notice = [from.network, firstEpochOf(from.network).parent?.network ?? from.network]
+    .map(({ group }) => readTakedown(wire, group, from.verifier))
+    .find(({ ok }) => ok);
+  if (notice?.ok) {
     const { lifts, content } = notice.value.record;
     const outcome = `not copied: a ${lifts === 0 ? "takedown" : "lift"} of ${content}; repeat it here`;
     return { height, tree: noticesTree, id, outcome };

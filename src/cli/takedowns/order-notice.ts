@@ -8,6 +8,7 @@ import {
   MirroredSet,
   type Notice,
   type Policy,
+  releasedTreeName,
   type Takedown,
   takedownHistoryFault,
   takedownSignersFault,
@@ -113,7 +114,8 @@ function publisherScope(
   treePath: string,
 ): readonly string[] {
   const patterns = writablePatterns(policy, key.publicKey, newest.tsMs);
-  const { tree, path } = splitTarget(treePath);
+  const { tree: named, path } = splitTarget(treePath);
+  const tree = releasedTreeName(named);
   const granted = new MirroredSet(patterns);
   if (patterns.length === 0 || (treePath !== "" && !granted.has(tree, path)))
     throw new CodedError(

@@ -111,6 +111,7 @@ export {
   selectedEntries,
   stampBytes,
 } from "./snapshot-contents.ts";
+export { divisibleSources } from "./staging/stage.ts";
 export {
   decodeState,
   encodeState,

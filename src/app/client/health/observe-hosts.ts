@@ -93,7 +93,10 @@ async function observeOnce(
   const present = writers.filter(
     ({ report }, i) => report?.nodeKey === network.writers[i]?.nodeKey,
   );
-  const heights = present.map(({ report }) => report?.height ?? 0).sort((a, b) => b - a);
+  // All writers may be stuck at the same height.
+  const heights = present
+    .map(({ report }) => (report?.height ?? 0) + Number(report?.isOverdue === true))
+    .sort((a, b) => b - a);
   const observed = {
     writers,
     others,

@@ -1,5 +1,6 @@
 import { hasRule, limits, type PublicKey } from "../../../core/base/index.ts";
 import {
+  divisibleSources,
   isCovered,
   isSignature,
   isTreeName,
@@ -23,9 +24,6 @@ export type StagingTerms =
     }
   /** `reason` completes the sentence "It cannot be sent in parts, because …". */
   | { readonly kind: "impossible"; readonly reason: string };
-
-/** The kinds of sources whose files the writers check one by one. Others need an index in the same update. */
-const divisibleSources: readonly string[] = ["dir", "rsync", "http", "apt"];
 
 /** Each part counts as an update. With fewer an hour, a stage could fail every time where one list succeeds. */
 const quotaMin = 1000;

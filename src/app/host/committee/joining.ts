@@ -1,3 +1,5 @@
+import { messageOf } from "../../../core/base/index.ts";
+import type { Member } from "../../../core/committee/index.ts";
 import { joinerOf, type Network } from "../../../core/committee/index.ts";
 import { encodeReady } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
@@ -6,6 +8,7 @@ import { every, type Service } from "../../shared/async/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { loadRoleKeys } from "./epoch-keys.ts";
 
 /** Interval at which a joining host checks whether it has everything that a writer needs, milliseconds. */
 const pollEveryMs = 1000;
@@ -17,12 +20,14 @@ interface JoiningDeps {
   readonly heads: Heads;
   /** Whether this host has all content of the heights that it retains. */
   readonly content: { readonly isComplete: boolean };
+  readonly keysDirectory: string;
   readonly log: Log;
 }
 
 /** Reports that a joining host is ready, once it has everything that a writer needs. The writers order the report. */
 export class Joining implements Service {
   readonly #deps: JoiningDeps;
+  #hasWarned = false;
 
   constructor(deps: JoiningDeps) {
     this.#deps = deps;
@@ -32,12 +37,13 @@ export class Joining implements Service {
     void every(pollEveryMs, signal, () => this.#poll(signal));
   }
 
-  /** Whether the administrators decided that this host joins, and its report is not ordered yet. */
-  get #isAwaited(): boolean {
+  /** This host as a member, if the administrators decided that it joins, and its report is not ordered yet. */
+  get #awaited(): Member | undefined {
     const { role, nodeKey } = this.#deps;
     const { planned, ready } = role.state.membership;
     const key = nodeKey.publicKey;
-    return !ready.has(key) && planned.some(({ change }) => joinerOf(change)?.nodeKey === key);
+    if (ready.has(key)) return undefined;
+    return planned.map(({ change }) => joinerOf(change)).find((member) => member?.nodeKey === key);
   }
 
   /** Whether this host has a certified checkpoint, and all content of the heights that it keeps. */
@@ -47,8 +53,20 @@ export class Joining implements Service {
   }
 
   async #poll(signal: AbortSignal): Promise<void> {
-    if (!this.#isAwaited || !this.#isCaughtUp) return;
-    const { network, nodeKey, log } = this.#deps;
+    const member = this.#awaited;
+    if (member === undefined || !this.#isCaughtUp) return;
+    const { network, nodeKey, log, keysDirectory } = this.#deps;
+    try {
+      await loadRoleKeys(member, keysDirectory);
+    } catch (error) {
+      if (!this.#hasWarned)
+        log.error(
+          { reason: messageOf(error) },
+          "this host cannot join; a former writer needs a new home",
+        );
+      this.#hasWarned = true;
+      return;
+    }
     const body = encodeReady(network, nodeKey.signer);
     // Sent to all writers, since some may be faulty or offline. One honest writer is enough to get it ordered.
     const requests = network.writers.map(({ http }) =>

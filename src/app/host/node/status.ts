@@ -12,6 +12,9 @@ import { timeFeature } from "./features.ts";
 import type { EpochContext } from "./roles/roles.ts";
 import { progressSymptoms } from "./symptoms.ts";
 
+/** A host should serve a height within this time of its publication, milliseconds. */
+const overdueMs = 30_000;
+
 /** Returns the content of a host's `status.json`. */
 export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus {
   const { role, writer, reader } = epoch;
@@ -31,6 +34,9 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     group: network.group,
     epoch: network.epoch,
     height: heads.servedHeight,
+    isOverdue:
+      (archive.height(heads.servedHeight + 1)?.tsMs ?? Number.POSITIVE_INFINITY) <
+      Date.now() - overdueMs,
     isBehind: state.height > heads.servedHeight || state.commit.index < store.recoveredUntil,
     root: heads.newest === undefined ? "" : toBase64(heads.newest.due.root),
     logSize: heads.newest?.due.size ?? 0,

@@ -7,6 +7,7 @@ import { BoundedMap, CodedError, type Digest, messageOf } from "../../../core/ba
 import { sha256Text } from "../../../core/crypto/index.ts";
 import {
   type ChangeList,
+  divisibleSources,
   type EncodedChanges,
   isStagingTreeName,
   releasedTreeName,
@@ -29,8 +30,6 @@ type Setting = Config["import"][number];
 const retryDelaysMs = [2_000, 10_000, 60_000, 600_000, 3_600_000] as const;
 /** Kinds whose check only hashes a stream. The others parse what a source sends, or run a program. */
 const streamedKinds: readonly string[] = ["dir", "http", "apt"];
-/** Kinds whose files are checked one by one. The others need the whole update, and the tree that it changes. */
-const stagedKinds: readonly string[] = [...streamedKinds, "rsync"];
 /** A check may outlast its update until it is this old, so that a slow writer completes its clone. Milliseconds. */
 const lingerMs = 3_600_000;
 const mismatchesShownMax = 5;
@@ -122,7 +121,7 @@ export class Witness {
       this.#report(update.id, "not-asked", "this host's [[import]] settings name no such source");
       return false;
     }
-    if ((target !== tree || changes.value.stage) && !stagedKinds.includes(configured.kind)) {
+    if ((target !== tree || changes.value.stage) && !divisibleSources.includes(configured.kind)) {
       this.#report(update.id, "refused", "an import of this kind cannot be staged in parts");
       return false;
     }

@@ -1,4 +1,4 @@
-import { chmod, mkdir, readFile, rm } from "node:fs/promises";
+import { chmod, mkdir, readFile, rename } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { CodedError, type Digest, isDigest } from "../../../core/base/index.ts";
 import { isInForce, type Notice } from "../../../core/mirror/index.ts";
@@ -14,7 +14,8 @@ type Mode = Config["takedowns"]["notices"];
 
 /**
  * What the operator of a host has decided. Each choice is a file in `config/takedowns`, so it outlives the host's data:
- * `SHA256.local` has the reason of a local takedown, and `ID.accepted` marks a reviewed notice.
+ * `SHA256.local` has the reason of a local takedown, `SHA256.lifted` that of an earlier one, and
+ * `ID.accepted` marks a reviewed notice.
  */
 export class OperatorChoices {
   readonly mode: Mode;
@@ -23,6 +24,8 @@ export class OperatorChoices {
   #local: ReadonlyMap<Digest, string> = new Map();
   /** Bound: the operator's files. */
   #accepted: ReadonlySet<Digest> = new Set();
+  /** Content that was taken down locally before. Bound: the operator's files. */
+  lifted: ReadonlySet<Digest> = new Set();
   /** Rises whenever the choices are read again. */
   revision = 0;
 
@@ -51,18 +54,19 @@ export class OperatorChoices {
 
   async reload(): Promise<void> {
     const local = new Map<Digest, string>();
-    const accepted = new Set<Digest>();
+    const [accepted, lifted] = [new Set<Digest>(), new Set<Digest>()];
     for (const name of await listIfPresent(this.#directory).catch(refuse)) {
       const digest = name.slice(0, 64);
       if (!isDigest(digest)) continue;
       if (name === `${digest}.accepted`) accepted.add(digest);
+      if (name === `${digest}.lifted`) lifted.add(digest);
       if (name !== `${digest}.local`) continue;
       const reason = await unlessAbsent(join(this.#directory, name), (path) =>
         readFile(path, "utf8"),
       ).catch(refuse);
       if (reason !== undefined) local.set(digest, reason.trim());
     }
-    [this.#local, this.#accepted] = [local, accepted];
+    [this.#local, this.#accepted, this.lifted] = [local, accepted, lifted];
     this.revision++;
   }
 
@@ -71,7 +75,8 @@ export class OperatorChoices {
   }
 
   async lift(content: Digest): Promise<void> {
-    await rm(join(this.#directory, `${content}.local`));
+    const stem = join(this.#directory, content);
+    await rename(`${stem}.local`, `${stem}.lifted`);
     await syncDirectory(this.#directory);
   }
 

@@ -113,7 +113,7 @@ export class WithheldContent implements TakedownFilter, ServedTakedowns {
   }
 
   mayBeErased(file: PublishedFile): boolean {
-    if (this.choices.local.has(file.digest)) return true;
+    if (this.choices.local.has(file.digest) || this.choices.lifted.has(file.digest)) return true;
     return this.notices(file.digest).some((notice) => noticeCovers(notice, file));
   }
 }

@@ -48,6 +48,8 @@ export interface HostStatus {
   readonly height: number;
   /** Whether it has executed a later height, or is still replaying its log. Releases before 0.4.0 do not report this. */
   readonly isBehind?: boolean;
+  /** Whether the next height was published more than half a minute ago. Also new in 0.4.0. */
+  readonly isOverdue?: boolean;
   /** Root of the certified log, base64. */
   readonly root: string;
   readonly logSize: number;

@@ -31,6 +31,7 @@ function reportSchema() {
     epoch: v.optional(natural, 0),
     height: natural,
     peers: names,
+    isOverdue: v.optional(v.boolean()),
     isSigning: v.optional(v.boolean()),
     opinions: v.optional(v.record(v.string(), v.string())),
     protocol: v.optional(v.object({ version: natural, supported: natural })),

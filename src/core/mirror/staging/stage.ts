@@ -70,3 +70,6 @@ export const stageShape: Shape<readonly [string, Stage]> = (value, what) => {
     },
   ];
 };
+
+/** The kinds of sources whose files the writers check one by one. Others need an index in the same update. */
+export const divisibleSources: readonly string[] = ["dir", "rsync", "http", "apt"];

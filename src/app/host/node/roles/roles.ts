@@ -243,7 +243,10 @@ export function openReader(
   if (contested !== undefined) reader.halt(contestMessage(contested));
   if (unsupported !== undefined) reader.requireUpgrade(unsupported);
   const mayJoin = config.role === "writer" && unsupported === undefined;
-  const joining = mayJoin ? [new Joining({ ...storage, nodeKey, role: reader })] : [];
+  const { keysDirectory } = host.home;
+  const joining = mayJoin
+    ? [new Joining({ ...storage, nodeKey, keysDirectory, role: reader })]
+    : [];
   const onPeerProgress: OpenRole["onPeerProgress"] = (url, progress) =>
     reader.onPeerProgress(url, progress);
   return {

@@ -64,8 +64,10 @@ export function resolveEpochPosition(inputs: EpochPositionInputs): EpochPosition
     stored === undefined
       ? -1
       : lineage.findIndex((candidate) => isSameGroupEpoch(stored, candidate));
-  // A writer with an empty directory, in a group that began with a split, is rejected later by `HostStore.recover`.
-  const isEmptyWriter = stored === undefined && role === "writer" && newest.parent !== undefined;
+  const isMember = newest.writers.some((writer) => writer.nodeKey === nodeKey);
+  // A founder with an empty directory, in a group that began with a split, is rejected later by `HostStore.recover`.
+  const isEmptyWriter =
+    stored === undefined && role === "writer" && isMember && newest.parent !== undefined;
   const index = isEmptyWriter && newest.epoch === 0 ? lineage.length - 1 : Math.max(0, storedIndex);
   const next = lineage[index + 1];
   const currentIndex = next !== undefined && hasReachedEpoch(state, next) ? index + 1 : index;
