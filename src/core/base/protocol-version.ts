@@ -118,6 +118,8 @@ const introducedIn = {
   guardedRenewals: 5,
   /** An embargo is refused if its tree has one, or one began or was withdrawn after its base height. A release switches no stage. */
   exclusiveEmbargoes: 5,
+  /** Removing a signed file spares a file that the same update supplies under the name of its signature. */
+  sparedFiles: 5,
   /** No grant gives a threshold key trees, an expiry or another name. A revocation succeeds in a full policy, and ends its key's import. */
   uniformGrants: 5,
   /** An update whose wait for signatures has ended waits again if a rule without a timeout covers it by its publication. */

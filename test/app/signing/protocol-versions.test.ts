@@ -23,7 +23,7 @@ const rules = signingRules({
 const sha512 = (bytes: Uint8Array): Uint8Array => createHash("sha512").update(bytes).digest();
 
 /** Path → content, or `->` and the target of a link. */
-type Files = Readonly<Record<string, string>>;
+type Files = Readonly<Record<string, string | undefined>>;
 
 function leafOf(text: string | undefined): Leaf | undefined {
   if (text === undefined) return undefined;
@@ -34,7 +34,9 @@ function leafOf(text: string | undefined): Leaf | undefined {
 /** Signs an update of a tree. A signature is the hash of its message. */
 function sign(protocol: number, update: Files, tree: Files = {}): Promise<SignedChanges> {
   const read = async (digest: string): Promise<Uint8Array> =>
-    Buffer.from(Object.values(update).find((text) => sha256(Buffer.from(text)) === digest) ?? "");
+    Buffer.from(
+      Object.values(update).find((text = "") => sha256(Buffer.from(text)) === digest) ?? "",
+    );
   return signFiles(
     Object.entries(update).map(([path, text]) => ({
       path,
@@ -135,5 +137,16 @@ test("rules that earlier releases cannot read are refused before version 4", whe
         protocol === 3 ? /needs protocol version 4/ : /^published$/,
       );
     }
+  }
+});
+
+test("from version 5 on, a file that is renamed to the name of its signature stays", async () => {
+  const tree = { "a.xml": "text", "a.xml.asc": "signature" };
+  for (const [protocol, text] of [
+    [4, undefined],
+    [5, "text"],
+  ] as const) {
+    const { changes } = await sign(protocol, { "a.xml": undefined, "a.xml.asc": "text" }, tree);
+    assert.deepEqual(changes.find(({ path }) => path === "a.xml.asc")?.leaf, leafOf(text));
   }
 });

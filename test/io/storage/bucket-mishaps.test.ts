@@ -432,6 +432,22 @@ describe("mishaps with a bucket lose nothing", () => {
     await during((store) => areReadable(store, all));
   });
 
+  test("a file is not evicted if the bucket has lost it since this process uploaded it", async (t) => {
+    const put = bucket.put.bind(bucket);
+    const lost = new Set<string>();
+    t.mock.method(bucket, "put", async (...args: Parameters<Bucket["put"]>) => {
+      const [name] = args;
+      await put(...args);
+      if (name.startsWith("large/") && !lost.has(name)) bucket.files.delete(name);
+      lost.add(name);
+    });
+    await during(async (store) => {
+      const all = await fill(store);
+      await until(() => bucket.files.has(`large/${all[0]}`), 20_000, "it is uploaded again");
+      await areReadable(store, all);
+    });
+  });
+
   test("a full disk while a file comes back", async (t) => {
     const all = await moved();
     const handle = await openFile(work);

@@ -70,7 +70,8 @@ export async function revokedRights(world: World): Promise<void> {
   await revoke(ben);
   await problems(world, /cannot appear: a publisher who approved it may no longer write/);
   await sleep(45_000);
-  await problems(world, /is stuck: a publisher who approved it has lost the right/);
+  await problems(world, /cannot appear: a publisher who approved it may no longer write/);
+  assert.match(await world.type("embargo", "ls", "-o", "json"), /"shown": ?0/);
   await grant();
   await until(async () => (await run(world, "cat", "t/f")).code === 0, 30_000, "it appears");
 }

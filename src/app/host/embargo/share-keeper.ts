@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { type Digest, hasRule, limits } from "../../../core/base/index.ts";
+import { type Digest, hasRule, limits, type PublicKey } from "../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import {
   announcedRecipients,
@@ -11,6 +11,7 @@ import {
   type MirrorState,
   mayWrite,
   messageKinds,
+  missingApprovals,
   RegistryWait,
   resharingsTo,
   signResharing,
@@ -101,7 +102,7 @@ export class ShareKeeper implements Service {
     const { embargoes, policy, tsMs } = this.#deps.role.state;
     const nowMs = this.#clock.read(tsMs);
     const delays = [...embargoes.values()].map((embargo) => {
-      if (embargo.phase === "open") return resubmitMs / 2;
+      if (embargo.phase === "open" || embargo.phase === "due") return resubmitMs / 2;
       // An embargo does not end while its publisher lacks the right to the tree. Restoring the right changes the
       // embargo, which wakes this loop.
       const isClosed = embargo.phase === "sealed" && mayWrite(policy, embargo, tsMs);
@@ -188,12 +189,26 @@ export class ShareKeeper implements Service {
       hasShareKey,
       labelsProofs: hasRule("labelledProofs", this.#deps.role.state),
     };
-    if (hasEnded(embargo) && !seal.revealed.has(shareIndex))
+    if (
+      hasEnded(embargo) &&
+      !seal.revealed.has(shareIndex) &&
+      this.#mayAppear(embargo, seal.approvedBy)
+    )
       await this.#send(`show ${id} ${epoch}`, () => signReveal(ownShare, key, randomBytes), signal);
     const target = this.#resharingTarget(embargo);
     if (!target || resharingsTo(seal, network.epoch, target.recipients).has(shareIndex)) return;
     const name = `deal ${id} ${network.epoch} ${target.recipients}`;
     await this.#send(name, () => signResharing(ownShare, key, target), signal);
+  }
+
+  /** A release that has to wait for a grant stays encrypted. */
+  #mayAppear(embargo: Embargo, approvers: readonly PublicKey[]): boolean {
+    const { state } = this.#deps.role;
+    const signatures = { publisher: embargo.publisher, approvedBy: new Set(approvers) };
+    return (
+      mayWrite(state.policy, embargo, state.tsMs) &&
+      missingApprovals(state.policy, signatures, state) === 0
+    );
   }
 
   /**

@@ -196,13 +196,17 @@ function* listFilesToSign(
     else
       view.changes.set(path, { path, leaf, expect: view.changes.get(path)?.expect ?? "anything" });
   };
+  const isSpared = (path: string): boolean =>
+    hasRule("sparedFiles", context) && view.changes.get(path)?.leaf !== undefined;
   const apply = ({ path, leaf }: Change, keyRule: KeyRule): void => {
     const { form } = keyRule.rule;
     if (leaf?.kind === "file") return files.add({ path, leaf, keyRule, view });
     const entries =
       leaf !== undefined && hasRule("revisedSignatures", context)
         ? view.linkSignatures({ path, ...leaf }, form)
-        : signatureFilePaths(form, path).map((removed) => [removed, undefined] as const);
+        : signatureFilePaths(form, path)
+            .filter((one) => !isSpared(one))
+            .map((removed) => [removed, undefined] as const);
     for (const [signaturePath, entry] of entries) setSignature(signaturePath, entry);
   };
   for (const [i, change] of [...view.changes.values()].entries()) {

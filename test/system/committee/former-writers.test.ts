@@ -1,0 +1,111 @@
+import assert from "node:assert/strict";
+import { cpSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { followEpochs, genesisOf, lookUpVerified } from "../../../src/app/client/browser/index.ts";
+import { EpochTrust } from "../../../src/app/client/verify/index.ts";
+import { openLight } from "../../../src/app/host/light/index.ts";
+import { Ed25519Verifier, loadGenesis, MirrorClient } from "../../../src/index.ts";
+import { joinerOf } from "../../support/hosts/joiner.ts";
+import { HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
+import { publishFiles } from "../../support/hosts/repute.ts";
+
+describe("a replaced founder that continues from its backup", () => {
+  let net: Net;
+  let current: HostProcess;
+  let former: HostProcess;
+  const at = (path: string) => join(net.directory, path);
+  const admin = (...args: string[]) =>
+    net.must(...args, "--sign-with", net.testnet.administratorKey);
+  const newTrust = async () =>
+    new EpochTrust({
+      network: await loadGenesis(net.testnet.genesisFile),
+      verifier: new Ed25519Verifier(),
+    });
+  const atFormer = () => ["--from", former.http, "--state", at("former-state")];
+
+  before(async () => {
+    net = await startNet({ writers: 1, readers: 0 });
+    const founder = net.host("w0");
+    await publishFiles(net, "t", { f: "first" });
+    await founder.end();
+    cpSync(founder.host.home, at("backup"), { recursive: true });
+    former = new HostProcess({ ...founder.host, home: at("backup") });
+    await founder.start();
+    const { host, request } = await joinerOf(net, "n0", { from: founder.http });
+    current = host;
+    await current.start();
+    await admin("member", "replace", "w0", request);
+    await until(async () => /n0 is ready/.test(await net.must("member", "plan")), 30_000, "ready");
+    await admin("epoch", "end");
+    await until(async () => (await current.status()).isSigning === true, 30_000, "it signs");
+    await net.must("cp", "t", "real", "--from", current.http);
+    await founder.end();
+    await former.start();
+  });
+  after(async () => {
+    await Promise.all([current?.end(), former?.end()]);
+    await net.stop();
+  });
+
+  test("has no newest state for a page that knows the next epoch", async () => {
+    const genesis = genesisOf(readFileSync(net.testnet.genesisFile, "utf8"));
+    await until(async () => (await fetch(`${former.http}/t/f`)).ok, 30_000, "it serves");
+    const found = await lookUpVerified(
+      await followEpochs(genesis, current.http),
+      former.http,
+      "t/f",
+    );
+    assert.equal(found.ok || found.error.code, "STALE");
+  });
+
+  test("does not outrank the current committee by a longer log", async () => {
+    const { logSize, height } = await current.status();
+    for (let i = 0; (await former.status()).logSize <= logSize + 10; i++)
+      await net.must("cp", "t", `false${i}`, ...atFormer());
+    const servers = [former.http, current.http];
+    const client = new MirrorClient({ trust: await newTrust(), servers, isPatient: true });
+    assert.equal((await client.newestHead()).height, height);
+  });
+
+  test("is no longer served by a proxy that learns of the next epoch", async (t) => {
+    const trust = await newTrust();
+    const listen = { host: "127.0.0.1", port: 0 };
+    const light = await openLight({
+      trust,
+      listen,
+      servers: [former.http],
+      stateDirectory: at("light"),
+      maxAgeS: Infinity,
+    });
+    t.after(() => light.close());
+    const get = async () => (await fetch(`http://127.0.0.1:${light.port}/false0/f`)).text();
+    assert.equal(await get(), "first");
+    await trust.advance(current.http);
+    assert.match(await get(), /restart the proxy/);
+  });
+
+  test("cannot attach its epochs to the real one", async (t) => {
+    for (const _ of [1, 2]) await admin("epoch", "end", ...atFormer());
+    const trust = await newTrust();
+    process.kill(former.pid, "SIGSTOP");
+    t.after(() => process.kill(former.pid, "SIGCONT"));
+    const late = trust.advance(former.http, { timeoutMs: 60_000 });
+    await trust.advance(current.http);
+    process.kill(former.pid, "SIGCONT");
+    await late;
+    assert.deepEqual([trust.hops.length, trust.network.writers[0]?.name], [1, "n0"]);
+  });
+});
+
+test("a host without its signing keys does not report that it is ready", async (t) => {
+  const net = await startNet({ writers: 1, readers: 0 });
+  const { host, request } = await joinerOf(net, "n0", { from: net.host("w0").http });
+  t.after(() => host.end().then(() => net.stop()));
+  await publishFiles(net, "t", { f: "first" });
+  await host.start();
+  rmSync(join(host.host.home, "config/keys/block.json"));
+  await net.must("member", "add", request, "--sign-with", net.testnet.administratorKey);
+  await until(() => host.log.includes("cannot join"), 30_000, "it refuses");
+  assert.doesNotMatch(await net.must("member", "plan"), /n0 is ready/);
+});

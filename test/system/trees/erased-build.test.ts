@@ -1,0 +1,57 @@
+import assert from "node:assert/strict";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { sha256Text } from "../../../src/core/crypto/index.ts";
+import { startNet, until } from "../../support/hosts/net.ts";
+import { whenThorough } from "../../support/scope.ts";
+
+const digest = sha256Text("build");
+
+/** A sole writer that has voted for a pending build, and has then erased its file under a local takedown. */
+async function erasedBuild(t: TestContext) {
+  const net = await startNet({ writers: 1, readers: 0 });
+  t.after(() => net.stop());
+  const at = (path: string) => join(net.directory, path);
+  const newKey = async (name: string): Promise<string> => {
+    await net.must("keys", "gen", "publisher", "--out", at(name));
+    return JSON.parse(readFileSync(at(name), "utf8")).publicKey;
+  };
+  await net.must(
+    "publisher",
+    "grant",
+    await newKey("a"),
+    "app",
+    "--with",
+    await newKey("b"),
+    "--needs",
+    "2",
+  );
+  writeFileSync(at("f"), "build");
+  const build = (key: string) => net.run("publish", at("f"), "app", "--key", at(key));
+  assert.match((await build("a")).stderr, /APPROVAL_NEEDED/);
+  const writer = net.host("w0");
+  const local = (...args: string[]) => net.must(...args, "--home", writer.host.home);
+  await local("takedown", "--local", digest, "--reason", "test");
+  await local("gc");
+  await local("takedown", "lift", "--local", digest);
+  return { net, writer, build, at };
+}
+
+test("a file that was erased under a local takedown blocks no height after the lift", async (t) => {
+  const { net, build } = await erasedBuild(t);
+  await build("b");
+  await net.agree(2);
+});
+
+test("check fails while no writer serves a published height", whenThorough, async (t) => {
+  const { net, writer, build, at } = await erasedBuild(t);
+  await writer.end();
+  rmSync(join(writer.host.home, "config/takedowns"), { recursive: true });
+  await writer.start();
+  await build("b");
+  await until(async () => (await writer.status()).isOverdue === true, 60_000, "it is overdue");
+  const { code, stdout } = await net.run("check", "-o", "json", "--state", at("new"));
+  assert.notEqual(code, 0);
+  assert.match(stdout, /height-unserved/);
+});
