@@ -899,7 +899,7 @@ export const gateMutants = [
     find: "this.choices.lifted.has(file.digest)",
     put: "false",
     says: "a lifted local takedown is forgotten",
-    test: "system/trees/erased-build",
+    test: "system/trees/local-erasure",
     isBundled: true,
   },
   {
@@ -908,5 +908,13 @@ export const gateMutants = [
     put: "true",
     says: "a release that lacks an approval is decrypted",
     test: "walk/secrets",
+  },
+  {
+    file: "app/host/takedown/enforcer.js",
+    find: "gapMs > clockGapMsMax",
+    put: "false",
+    says: "a step of the clock hastens an erasure",
+    test: "system/trees/local-erasure",
+    isBundled: true,
   },
 ];

@@ -25,6 +25,10 @@ const searchPauseFactor = 10;
 const deltaWaitMs = 20_000;
 const usedBlobsMax = 65_536;
 const digestsPerTurn = 256;
+/** When a host with content to erase last looked at its clock. */
+const lastTickKey = "meta/withheld-tick";
+/** A shorter step of the clock, or downtime, counts towards the delay of an erasure. Milliseconds. */
+const clockGapMsMax = 60_000;
 const recordSpace = { start: "meta/withheld/", end: "meta/withheld0" };
 
 /** What the state store has about a blob that is hidden or absent because of a takedown. */
@@ -64,6 +68,7 @@ export class TakedownEnforcer implements Service {
   );
   #nextErasureMs = 0;
   #nextSearchMs = 0;
+  #tick: { readonly wallMs: number; readonly monotonicMs: number } | undefined;
 
   constructor(deps: EnforcerDeps) {
     this.#deps = deps;
@@ -138,6 +143,7 @@ export class TakedownEnforcer implements Service {
     this.#stop.signal.throwIfAborted();
     if (this.#isReplaying)
       throw new CodedError("INCOMPLETE", "this host is still starting; try again later");
+    this.#discountClockGap();
     const undecided = await this.#findUndecided();
     if (undecided.size > 0) await this.#deps.closeUploads([...undecided.keys()]);
     for (const [digest, causes] of undecided)
@@ -217,6 +223,8 @@ export class TakedownEnforcer implements Service {
     const { store, log } = this.#deps;
     const earlier = this.#isInUse(digest) ? undefined : this.#read(digest);
     this.#write(digest, { sinceMs: earlier?.sinceMs ?? Date.now(), causes });
+    if (earlier === undefined && store.state.get(lastTickKey) === undefined)
+      store.state.write([[lastTickKey, bigEndian(Date.now(), 6)]]);
     store.blobs.erasure.hide(digest);
     log.info({ digest, takedowns: causes }, "content is withheld");
   }
@@ -232,6 +240,7 @@ export class TakedownEnforcer implements Service {
 
   /** Runs beside the passes, because it may have to read many packs. */
   #eraseIfDue(): void {
+    this.#discountClockGap();
     const startedMs = performance.now();
     if (startedMs < this.#nextErasureMs) return;
     this.#nextErasureMs = Number.POSITIVE_INFINITY;
@@ -240,6 +249,25 @@ export class TakedownEnforcer implements Service {
       .finally(() => {
         this.#nextErasureMs = startedMs + pauseFactor * (performance.now() - startedMs);
       });
+  }
+
+  /** Only the time for which this host has run counts towards an erasure, so that a wrong clock cannot hasten it. */
+  #discountClockGap(): void {
+    const { state } = this.#deps.store;
+    const [wallMs, monotonicMs] = [Date.now(), performance.now()];
+    const stored = state.get(lastTickKey);
+    const last = this.#tick ?? { wallMs: stored ? readBigEndian(stored) : wallMs, monotonicMs };
+    this.#tick = { wallMs, monotonicMs };
+    const gapMs = Math.round(wallMs - last.wallMs - (monotonicMs - last.monotonicMs));
+    let isWaiting = false;
+    for (const digest of this.#recorded()) {
+      const record = this.#read(digest);
+      if (record === undefined || record.sinceMs <= 1) continue;
+      isWaiting = true;
+      if (gapMs > clockGapMsMax)
+        this.#write(digest, { ...record, sinceMs: Math.min(wallMs, record.sinceMs + gapMs) });
+    }
+    if (isWaiting) state.write([[lastTickKey, bigEndian(wallMs, 6)]]);
   }
 
   #erase(beforeMs: number, waitMs = 0): Promise<number> {

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { startNet, until } from "../../support/hosts/net.ts";
+import { publishFiles } from "../../support/hosts/repute.ts";
 import { whenThorough } from "../../support/scope.ts";
 
 const digest = sha256Text("build");
@@ -54,4 +55,21 @@ test("check fails while no writer serves a published height", whenThorough, asyn
   const { code, stdout } = await net.run("check", "-o", "json", "--state", at("new"));
   assert.notEqual(code, 0);
   assert.match(stdout, /height-unserved/);
+});
+
+test("a clock that jumps ahead does not hasten an erasure", async (t) => {
+  const net = await startNet({ writers: 1, readers: 0 });
+  t.after(() => net.stop());
+  const writer = net.host("w0");
+  const local = (...args: string[]) =>
+    net.must("takedown", ...args, "--local", "--home", writer.host.home);
+  await publishFiles(net, "t", { f: "build" });
+  await local(digest, "--reason", "mistake");
+  await writer.end();
+  const clock = join(net.directory, "clock.cjs");
+  writeFileSync(clock, "const { now } = Date; Date.now = () => now() + 2 * 86_400_000;");
+  await writer.start(["env", `NODE_OPTIONS=--require=${clock}`]);
+  await net.agree(1);
+  await local("lift", digest);
+  assert.equal(await (await fetch(`${writer.http}/t/f`)).text(), "build");
 });
