@@ -85,6 +85,10 @@ export class ColdCache {
     return freeBytes < 1.5 * reserveBytes + restoreUnitBytes;
   }
 
+  isUploaded(name: string): boolean {
+    return this.#deps.index.sizeOf(name) !== undefined;
+  }
+
   /** Counts the local bytes of a file that was just uploaded. */
   onUploaded(bytes: number): void {
     this.#localBytes += bytes;

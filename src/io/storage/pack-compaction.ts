@@ -9,6 +9,9 @@ import { packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
+/** An erasure gives up bytes that it has read and found `damaged`, but none that the bucket may still return. */
+type MoveResult = "moved" | "damaged" | "unavailable";
+
 /** A segment is sealed early only if it has reached 1/n of its full size. */
 const earlySealDivisor = 16;
 /** Blobs that are moved between two syncs. */
@@ -155,19 +158,19 @@ export class PackCompaction {
     { restorations, isErasing }: Pass,
   ): Promise<number> {
     const liveBytes = live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
-    const damaged = new Set<Digest>();
+    const left = new Map<Digest, MoveResult>();
     await this.#store.space.reserve({ bytes: liveBytes, hasPriority: true }, async () => {
       await this.#move(live);
       for (const state of ["suspect", "withheld"] as const)
         for (const blob of this.#index.packedIn(segment, state))
-          if (!(await this.#moveUnstored(blob))) damaged.add(blob.digest);
+          left.set(blob.digest, await this.#moveUnstored(blob));
     });
     await this.#state.flushed();
     const mark = this.#state.get(packedUntil);
     const isBeforeMark = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
     const isLeft = (digest: Digest): boolean =>
-      this.#segmentOf(digest) === segment && !(isErasing && damaged.has(digest));
-    if (!isBeforeMark || [...live, ...damaged].some(isLeft)) return 0;
+      this.#segmentOf(digest) === segment && !(isErasing && left.get(digest) === "damaged");
+    if (!isBeforeMark || [...live, ...left.keys()].some(isLeft)) return 0;
     // A blob that was restored meanwhile may have been missed in both states.
     if (this.#index.restorations !== restorations) return 0;
     this.#store.cold?.scheduleDeletion(packName(segment));
@@ -220,8 +223,8 @@ export class PackCompaction {
     return live;
   }
 
-  /** Copies a suspect or withheld blob to the end of the packs. Returns false if its bytes are wrong or cut off. */
-  async #moveUnstored({ digest, position, size }: PackedBlob): Promise<boolean> {
+  /** Copies a suspect or withheld blob to the end of the packs. */
+  async #moveUnstored({ digest, position, size }: PackedBlob): Promise<MoveResult> {
     const range = { start: position.offset, end: position.offset + headBytes + size };
     const read = (): Promise<readonly (Uint8Array | undefined)[]> =>
       this.#packs.readRun([position], [size]).catch((error: unknown) => {
@@ -229,15 +232,17 @@ export class PackCompaction {
         throw error;
       });
     const name = packName(position.segment);
-    const [bytes] =
-      (await this.#store.cold?.cache.whileRestored(name, range, read)) ?? (await read());
-    if (bytes === undefined || sha256(bytes) !== digest) return false;
+    const cache = this.#store.cold?.cache;
+    const restored = await cache?.whileRestored(name, range, read);
+    const [bytes] = restored ?? (await read());
+    if (bytes === undefined || sha256(bytes) !== digest)
+      return restored === undefined && cache?.isUploaded(name) ? "unavailable" : "damaged";
     const moved = this.#packs.append(packedType, bytes);
     await this.#markEnd();
     const state = this.#index.lookup(digest)?.state;
     if (state !== undefined)
       this.#index.put(digest, { state, location: { kind: "packed", position: moved, size } });
-    return true;
+    return "moved";
   }
 
   /** Copies small blobs to the end of the packs. */

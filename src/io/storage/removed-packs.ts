@@ -1,3 +1,4 @@
+import { messageOf } from "../../core/base/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { isPackName } from "./pack-salvage.ts";
 
@@ -16,21 +17,25 @@ export class RemovedPacks {
     this.#removals.all++;
   }
 
+  *#removed(): Generator<string> {
+    for (const [name, size] of this.#index.entries("packs/")) if (size === undefined) yield name;
+  }
+
   /** Uploads the copies. Returns which removed files may be deleted now. */
   async release({
     seal,
     upload,
   }: Readonly<Record<"seal" | "upload", () => Promise<void>>>): Promise<(name: string) => boolean> {
     const { all } = this.#removals;
-    const due = new Set<string>();
-    for (const [name, size] of this.#index.entries("packs/")) if (size === undefined) due.add(name);
+    const due = new Set(this.#removed());
     if (due.size > 0 && this.#index.target === "s3")
       try {
         if (this.#removals.sealed < all) await seal();
         this.#removals.sealed = all;
         await upload();
-      } catch {
+      } catch (error) {
         // A bucket at its quota has room only after the deletions. The next upload reports the error.
+        if (!/quota|StorageFull|InsufficientStorage/i.test(messageOf(error))) due.clear();
       }
     if (this.#removals.all !== all) due.clear();
     return (name) => !isPackName(name) || due.has(name);

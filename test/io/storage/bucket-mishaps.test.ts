@@ -448,6 +448,31 @@ describe("mishaps with a bucket lose nothing", () => {
     });
   });
 
+  test("an erasure gives up no other file of a pack that is absent for a while", async () => {
+    const [, erased = assert.fail(), kept = assert.fail()] = await moved();
+    const [name, pack] = ["packs/00000000.log", bucket.files.get("packs/00000000.log")];
+    await during(async (store) => {
+      bucket.files.delete(name);
+      store.erasure.hide(erased);
+      await assert.rejects(store.erasure.erase([erased]), { code: "BUSY" });
+      bucket.files.set(name, pack ?? assert.fail());
+      await store.erasure.erase([erased]);
+    });
+    await loseIndex();
+    await during((store) => areReadable(store, [kept]));
+  });
+
+  test("a pack stays in the bucket while the upload of its copies fails", async (t) => {
+    const [, erased = assert.fail()] = await moved();
+    t.mock.method(bucket, "put", () => Promise.reject(new Error("HTTP 503 SlowDown")));
+    await during(async (store) => {
+      store.erasure.hide(erased);
+      await store.erasure.erase([erased]);
+      assert.match(await troubleOf(store), /SlowDown/);
+    });
+    assert.ok(bucket.files.has("packs/00000000.log"));
+  });
+
   test("a full disk while a file comes back", async (t) => {
     const all = await moved();
     const handle = await openFile(work);
