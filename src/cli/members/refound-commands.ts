@@ -13,7 +13,7 @@ import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, hasCode } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import type { CertifiedCheckpoint } from "../../core/crypto/index.ts";
-import { readRefounding } from "../../core/proof/index.ts";
+import { readRefounding, verifyCertified } from "../../core/proof/index.ts";
 import { withCeremony } from "../hosts/ceremony-flags.ts";
 import { callAdminPort } from "../lib/admin-port.ts";
 import {
@@ -75,7 +75,7 @@ export function refoundCommand(epoch: Command): void {
 async function accept(options: CommonOptions): Promise<void> {
   const trust = await loadNewestTrust(options, { mayBeStale: true });
   const { network } = trust;
-  const { path } = new MarkFile(stateDirectory(options), network.group);
+  const marks = new MarkFile(stateDirectory(options), network.group);
   const client = new MirrorClient({ trust, servers: selectServers(options, trust) });
   await client.newestHead().catch((error: unknown) => {
     if (!hasCode(error, "VERIFICATION_FAILED")) return;
@@ -84,7 +84,12 @@ async function accept(options: CommonOptions): Promise<void> {
       `the servers do not continue epoch ${network.epoch} as this client knows it. If the administrators confirm that they refounded from an earlier epoch, remove ${new HopFile(stateDirectory(options), network.group).path} and run this command again`,
     );
   });
-  await rm(path, { force: true });
+  const mark = await marks.read().catch(() => undefined);
+  if (mark && [mark, mark.receipt ?? mark].every(({ note }) => verifyCertified(trust, note).ok))
+    return printLine(
+      `nothing to accept: up to epoch ${network.epoch}, the newest that the servers show, no state that this client has seen is lost`,
+    );
+  await rm(marks.path, { force: true });
   printLine(`this client now accepts epoch ${network.epoch}, as the administrators refounded it`);
 }
 

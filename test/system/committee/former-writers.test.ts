@@ -5,7 +5,13 @@ import { after, before, describe, test } from "node:test";
 import { followEpochs, genesisOf, lookUpVerified } from "../../../src/app/client/browser/index.ts";
 import { EpochTrust } from "../../../src/app/client/verify/index.ts";
 import { openLight } from "../../../src/app/host/light/index.ts";
-import { Ed25519Verifier, loadGenesis, MirrorClient } from "../../../src/index.ts";
+import {
+  download,
+  Ed25519Verifier,
+  loadGenesis,
+  MirrorClient,
+  readLink,
+} from "../../../src/index.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishFiles } from "../../support/hosts/repute.ts";
@@ -66,6 +72,22 @@ describe("a replaced founder that continues from its backup", () => {
     const servers = [former.http, current.http];
     const client = new MirrorClient({ trust: await newTrust(), servers, isPatient: true });
     assert.equal((await client.newestHead()).height, height);
+  });
+
+  test("proves no height of its own to a client that meets the current committee, then or later", async () => {
+    const state = at("pinned");
+    const client = new MirrorClient({
+      trust: await newTrust(),
+      servers: [former.http, current.http],
+      isPatient: true,
+    });
+    const height = (await former.status()).height;
+    await assert.rejects(download({ client, target: "false0/f" }, { to: at("copy"), height }));
+    const { group } = (await newTrust()).network;
+    await readLink(`${current.http}/t/f#smalti=${group}`, { stateDirectory: state });
+    await assert.rejects(
+      readLink(`${former.http}/@${height}/false0/f#smalti=${group}`, { stateDirectory: state }),
+    );
   });
 
   test("is no longer served by a proxy that learns of the next epoch", async (t) => {

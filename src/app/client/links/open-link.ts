@@ -2,7 +2,14 @@ import { CodedError } from "../../../core/base/index.ts";
 import { Ed25519Verifier } from "../../../core/crypto/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { LoadedNetwork } from "../../shared/genesis/index.ts";
-import { fetchWhole, type LogWitnessOptions, MarkFile, MirrorClient } from "../verify/index.ts";
+import {
+  EpochTrust,
+  fetchWhole,
+  HopFile,
+  type LogWitnessOptions,
+  MarkFile,
+  MirrorClient,
+} from "../verify/index.ts";
 import type { VerifiedView, ViewOptions } from "../view/index.ts";
 import { findMirror, type LinkedMirror, serversFor } from "./find-mirror.ts";
 import { resolveTarget } from "./link-target.ts";
@@ -57,9 +64,13 @@ export async function openLinkView(
     );
   const mount = await findMirror(link);
   const { mirror, network } = mount;
+  const trust = { network, verifier: new Ed25519Verifier() };
   const client = new MirrorClient({
     ...freshness,
-    trust: { network, verifier: new Ed25519Verifier() },
+    trust:
+      stateDirectory === undefined
+        ? trust
+        : await EpochTrust.restore(trust, new HopFile(stateDirectory, network.group)),
     servers: serversFor(mirror, network),
     ...(stateDirectory === undefined ? {} : { marks: new MarkFile(stateDirectory, network.group) }),
   });

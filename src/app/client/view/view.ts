@@ -133,7 +133,13 @@ export async function selectState(
     periodMs,
   }: { readonly height?: number | undefined; readonly periodMs?: number | undefined },
 ): Promise<SelectedState> {
-  if (height !== undefined) return { head: await client.head(height) };
+  if (height !== undefined) {
+    // This comes first, because it may reveal an epoch in which that height names another state.
+    const latest = await internalsOf(client)
+      .heads.latest()
+      .catch(() => undefined);
+    return { head: await client.head(height), ...(latest && { newest: latest }) };
+  }
   const newest = await client
     .newestHead(periodMs === undefined && target !== "" ? { prefetch: target } : {})
     .catch(async (error: unknown) => {

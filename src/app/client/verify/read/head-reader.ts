@@ -9,11 +9,13 @@ import type { HighWaterMark, MarkStore } from "../trust/high-water.ts";
 import {
   advanceMark,
   compareWithMark,
+  isAbandoned,
   isNewer,
   MemoryMarkStore,
   pastEpochError,
   refoundingAfter,
   retryWhileBehind,
+  StaleError,
   withSeen,
 } from "../trust/high-water.ts";
 import { consistencyFromTiles } from "../trust/tiles.ts";
@@ -67,6 +69,7 @@ export class HeadReader {
   readonly #firstGrace: (typeof grace)["first"];
   /** Newest lease seen before, POSIX seconds. */
   #seenS = 0;
+  #last: VerifiedHead | undefined;
   /** Resolves once the heads so far are compared and stored. */
   #markUpdates: Promise<unknown> = Promise.resolve();
 
@@ -224,6 +227,13 @@ export class HeadReader {
         ),
       );
     await Promise.all([mark?.receipt ?? [], mark ?? []].flat().map(compare));
+    // Another program may have reset the mark, but the callers of this one have cached states by their height.
+    if (this.#last && isAbandoned(this.#trust, this.#last))
+      throw new StaleError(
+        "REFOUNDED",
+        `the network has continued without height ${this.#last.height}, which this program has used; start it again`,
+      );
+    this.#last = head;
     // Another program may have advanced the mark meanwhile.
     const stored = await this.#marks.read();
     const next = advanceMark(stored, head, witnessed);
