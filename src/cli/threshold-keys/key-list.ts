@@ -1,11 +1,5 @@
-import type { ReportSources, SecretFinding } from "../../app/client/health/index.ts";
-import {
-  embargoFindings,
-  fetchKeyReports,
-  keyFindings,
-  keyRemedy,
-} from "../../app/client/health/index.ts";
-import { firstEpochOf } from "../../core/committee/index.ts";
+import type { SecretFinding } from "../../app/client/health/index.ts";
+import { embargoFindings, keyFindings, lostInSplit } from "../../app/client/health/index.ts";
 import { noRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
@@ -63,23 +57,4 @@ export async function listKeys(options: CommonOptions): Promise<void> {
   else printLine("there are no threshold keys; create one with: smalti key create NAME");
   if (generated.length > 0) warnOfWholeKeys(trust.network);
   for (const { why, next } of [...findings, ...embargoes]) printLine(`\n${why}\n  ${next}`);
-}
-
-/** Finds keys that the policy still lists, although the writers discarded their shares when the network split. */
-async function lostInSplit(
-  keys: Awaited<ReturnType<typeof fetchPolicyKeys>>,
-  sources: ReportSources,
-): Promise<readonly SecretFinding[]> {
-  if (keys.length === 0 || firstEpochOf(sources.network).parent === undefined) return [];
-  const held = (await fetchKeyReports({ ...sources, enough: 1 })).map(
-    ({ rows }) => rows[0].publicKey,
-  );
-  return keys
-    .filter(({ publicKey }) => !held.includes(publicKey))
-    .map(({ name, publicKey }) => ({
-      subject: name,
-      kind: "lost",
-      why: `key ${name} was lost when the network split, and updates are published without its signatures`,
-      next: keyRemedy(name, publicKey),
-    }));
 }

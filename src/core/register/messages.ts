@@ -139,6 +139,9 @@ const contentShapes: ContentShapes = {
   },
 };
 
+/** Ample for a full list of keys, and for a record that the largest committee has certified. */
+const requestItemsMax = 4 * limits.registersFetchedMax;
+
 /** Decodes a request; verifies nothing in it. Error codes: MALFORMED_*. */
 export function decodeRequest(wire: Uint8Array): Result<RegisterRequest> {
   return read(
@@ -154,6 +157,7 @@ export function decodeRequest(wire: Uint8Array): Result<RegisterRequest> {
       } as RegisterRequest;
     },
     "request",
+    requestItemsMax,
   );
 }
 

@@ -19,6 +19,7 @@ export {
   isStillEncrypted,
   keyFindings,
   keyRemedy,
+  lostInSplit,
   secretFindings,
 } from "./secret-findings.ts";
 export type { ReportSources } from "./secret-reports.ts";

@@ -1,5 +1,11 @@
 import type { PublicKey } from "../../../core/base/index.ts";
-import { epochOf, isKeyLost, lineageOf, type Network } from "../../../core/committee/index.ts";
+import {
+  epochOf,
+  firstEpochOf,
+  isKeyLost,
+  lineageOf,
+  type Network,
+} from "../../../core/committee/index.ts";
 import { formatClash, releasedTreeName, thresholdKeyHolders } from "../../../core/mirror/index.ts";
 import type { EmbargoHealth, KeyHealth } from "../../shared/api/index.ts";
 import { certifiedPolicy } from "../publish/index.ts";
@@ -284,4 +290,23 @@ export async function embargoFindings(sources: ReportSources): Promise<readonly 
 /** Finds the problems with threshold keys and with embargoes that are not decrypted yet. */
 export async function secretFindings(sources: ReportSources): Promise<readonly SecretFinding[]> {
   return (await Promise.all([keyFindings(sources), embargoFindings(sources)])).flat();
+}
+
+/** Finds keys that the policy still lists, although the writers discarded their shares when the network split. */
+export async function lostInSplit(
+  keys: readonly { readonly name: string; readonly publicKey: PublicKey }[],
+  sources: ReportSources,
+): Promise<readonly SecretFinding[]> {
+  if (keys.length === 0 || firstEpochOf(sources.network).parent === undefined) return [];
+  const held = (await fetchKeyReports({ ...sources, enough: 1 })).map(
+    ({ rows }) => rows[0].publicKey,
+  );
+  return keys
+    .filter(({ publicKey }) => !held.includes(publicKey))
+    .map(({ name, publicKey }) => ({
+      subject: name,
+      kind: "lost",
+      why: `key ${name} was lost when the network split, and updates are published without its signatures`,
+      next: keyRemedy(name, publicKey),
+    }));
 }

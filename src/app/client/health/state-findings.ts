@@ -1,13 +1,22 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf } from "../../../core/base/index.ts";
+import { firstEpochOf } from "../../../core/committee/index.ts";
+import { signingRules } from "../../../core/mirror/index.ts";
 import type { EmbargoHealth } from "../../shared/api/index.ts";
 import type { ConclusionCode, HealthFinding } from "../../shared/health/index.ts";
 import { conclusion } from "../../shared/health/index.ts";
+import { certifiedPolicy } from "../publish/index.ts";
 import type { EpochTrust } from "../verify/index.ts";
 import { isDone } from "./causality.ts";
 import { offenceFindings } from "./offence-findings.ts";
 import type { SecretFinding } from "./secret-findings.ts";
-import { clashingKeys, embargoText, isNote, secretFindings } from "./secret-findings.ts";
+import {
+  clashingKeys,
+  embargoText,
+  isNote,
+  lostInSplit,
+  secretFindings,
+} from "./secret-findings.ts";
 import type { ReportSources } from "./secret-reports.ts";
 import { fetchEmbargoReports, isConfirmed } from "./secret-reports.ts";
 import { skipFindings } from "./skip-findings.ts";
@@ -108,10 +117,25 @@ export async function stateFindings(
         ...coded("execution-skipped-earlier", notes),
       ]),
     ),
+    probed(
+      "keys from before a split",
+      keysLostInSplit(trust, sources).then((found) => found.flatMap(ofSecret)),
+    ),
     probed("ended embargoes", overdueEmbargoes(sources)),
     probed("pending updates", fetchStableReports(trust).then(ofUpdates)),
   ]);
   return all.flat();
+}
+
+/** No host reports such a key, so only the signing rules reveal it. */
+async function keysLostInSplit(
+  trust: EpochTrust,
+  sources: ReportSources,
+): Promise<readonly SecretFinding[]> {
+  if (firstEpochOf(trust.network).parent === undefined) return [];
+  const rules = signingRules((await certifiedPolicy(trust, sources.servers)) ?? { publishers: [] });
+  const keys = new Map(rules.map(({ key, name }) => [key, { name, publicKey: key }]));
+  return lostInSplit([...keys.values()], sources);
 }
 
 /** How long key generation and resharing may take to finish, and the poll interval, milliseconds. */

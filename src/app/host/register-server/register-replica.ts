@@ -278,9 +278,12 @@ export class RegisterReplica {
   /** Responds to a batch of requests, with one batch signature. */
   async respondToBatch(wires: readonly Uint8Array[]): Promise<readonly Result<Uint8Array>[]> {
     const server = this.#server;
+    let last: ReturnType<typeof decodeRequest> | undefined;
     const results = await Promise.all(
       wires.map(async (wire): Promise<Result<UnsignedReply>> => {
-        const decoded = decodeRequest(wire);
+        // Otherwise each request of a batch could use up the decoder's budget.
+        const decoded = last?.ok === false ? last : decodeRequest(wire);
+        last = decoded;
         if (!decoded.ok) return decoded;
         const request = decoded.value;
         const isShort = registerName(request) !== undefined && request.kind !== "past";

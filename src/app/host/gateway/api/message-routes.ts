@@ -15,6 +15,7 @@ import {
   appendOnceEndpoint,
   tailRoute,
 } from "../../../shared/api/index.ts";
+import { boundPieces } from "../limits/large-responses.ts";
 import { Waiters } from "../limits/waiters.ts";
 import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
@@ -63,7 +64,9 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
     const frames = await currentHost().tail(start, stop.signal);
     if (!frames.ok) return sendResult(reply, frames);
     reply.header("cache-control", "no-store").header("x-accel-buffering", "no");
-    return reply.type("application/octet-stream").send(Readable.from(encodeFrames(frames.value)));
+    return reply
+      .type("application/octet-stream")
+      .send(Readable.from(boundPieces(request, encodeFrames(frames.value))));
   });
 }
 

@@ -103,3 +103,26 @@ export function boundLargeResponses(server: FastifyInstance): void {
     return Readable.from(trackProgress(splitIntoChunks(bytes), flow));
   });
 }
+
+/** For an endless response: holds slots only while it sends a large piece, and ends before one that gets none. */
+export async function* boundPieces(
+  request: FastifyRequest,
+  pieces: AsyncIterable<Buffer>,
+): AsyncGenerator<Buffer> {
+  const { ip = "", raw } = request;
+  for await (const piece of pieces) {
+    if (piece.length <= limits.packedBlobBytesMax) {
+      yield piece;
+      continue;
+    }
+    const flow = outflow.enter(ip, () => raw.socket.destroy(), piece.length);
+    if (flow === undefined) return;
+    try {
+      // A view would keep the whole piece in memory after its slots are released.
+      for await (const chunk of trackProgress(splitIntoChunks(piece), flow))
+        yield Buffer.from(chunk);
+    } finally {
+      flow.release();
+    }
+  }
+}
