@@ -714,8 +714,8 @@ export const gateMutants = [
   },
   {
     file: "io/storage/pack-compaction.js",
-    find: "!(isErasing && damaged.has(digest))",
-    put: "!damaged.has(digest)",
+    find: '!(isErasing && left.get(digest) === "damaged")',
+    put: "!left.has(digest)",
     says: "a store: compaction gives up damaged records",
     test: "io/storage/blob-states",
   },

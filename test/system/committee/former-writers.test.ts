@@ -5,6 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { followEpochs, genesisOf, lookUpVerified } from "../../../src/app/client/browser/index.ts";
 import { EpochTrust } from "../../../src/app/client/verify/index.ts";
 import { openLight } from "../../../src/app/host/light/index.ts";
+import { freePorts } from "../../../src/app/host/setup/ports.ts";
 import {
   download,
   Ed25519Verifier,
@@ -36,7 +37,9 @@ describe("a replaced founder that continues from its backup", () => {
     await publishFiles(net, "t", { f: "first" });
     await founder.end();
     cpSync(founder.host.home, at("backup"), { recursive: true });
-    former = new HostProcess({ ...founder.host, home: at("backup") });
+    // At its old address, the real network would tell it of the next epoch.
+    const address = `127.0.0.1:${await freePorts(1)}`;
+    former = new HostProcess({ ...founder.host, home: at("backup"), http: `http://${address}` });
     await founder.start();
     const { host, request } = await joinerOf(net, "n0", { from: founder.http });
     current = host;
@@ -47,7 +50,7 @@ describe("a replaced founder that continues from its backup", () => {
     await until(async () => (await current.status()).isSigning === true, 30_000, "it signs");
     await net.must("cp", "t", "real", "--from", current.http);
     await founder.end();
-    await former.start();
+    await former.start(["env", `SMALTI_HTTP_LISTEN=${address}`]);
   });
   after(async () => {
     await Promise.all([current?.end(), former?.end()]);
