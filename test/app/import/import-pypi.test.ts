@@ -349,12 +349,18 @@ describe("imports from Python package indices", () => {
       "it hides that the file is withdrawn",
     );
 
+    serve(`<a href="/f/${name}#sha256=${digest}" data-requires-python="3">${name}</a>`, [name]);
+    assert.deepEqual(
+      await (await imported("demo")).doubts(plain),
+      [],
+      "0.2 could not read the attributes of an HTML index",
+    );
     serve(`<a href="/f/${name}#sha256=${digest}" data-yanked="bad">${name}</a>`, [name]);
     const html = await imported("demo");
     assert.deepEqual(
-      await html.doubts(plain),
-      [],
-      "0.2 could not read the attributes of an HTML index",
+      (await html.doubts(plain)).toSorted(),
+      paths,
+      "but no importer may hide a yank",
     );
     const lies = pages(html.html.replace('"bad"', '"good"'), html.json.replace('"bad"', '"good"'));
     assert.deepEqual((await html.doubts(lies)).toSorted(), paths);
