@@ -26,7 +26,10 @@ export async function listKeys(options: CommonOptions): Promise<void> {
   const sources = { network: trust.network, servers: selectServers(options, trust) };
   const keys = await fetchPolicyKeys(options, trust);
   const rows = await fetchKeyRows(options, trust);
-  const findings = [...(await keyFindings(sources)), ...(await lostInSplit(keys, sources))];
+  const findings = [
+    ...(await keyFindings(sources)),
+    ...(await lostInSplit(keys, { ...sources, enough: 1 })),
+  ];
   const embargoes = (await embargoFindings(sources)).filter(({ kind }) => kind === "exposed");
   const problemsFor = (name: string): readonly Omit<SecretFinding, "subject">[] =>
     findings.flatMap(({ subject, ...finding }) => (subject === name ? [finding] : []));

@@ -298,9 +298,7 @@ export async function lostInSplit(
   sources: ReportSources,
 ): Promise<readonly SecretFinding[]> {
   if (keys.length === 0 || firstEpochOf(sources.network).parent === undefined) return [];
-  const held = (await fetchKeyReports({ ...sources, enough: 1 })).map(
-    ({ rows }) => rows[0].publicKey,
-  );
+  const held = (await fetchKeyReports(sources)).map(({ rows }) => rows[0].publicKey);
   return keys
     .filter(({ publicKey }) => !held.includes(publicKey))
     .map(({ name, publicKey }) => ({

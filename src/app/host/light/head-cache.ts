@@ -21,7 +21,7 @@ const usableMs = 15_000;
 const pinnedMax = 256;
 
 interface HeadCacheOptions {
-  /** That of the client, which advances it. */
+  /** The same object that the client advances to new epochs. */
   readonly trust: Trust;
   readonly maxAgeS: number;
   readonly clock: Pick<WritersClock, "nowMs">;
