@@ -55,6 +55,13 @@ export const gateMutants = [
     test: "core/mirror/current-facts",
   },
   {
+    file: "core/mirror/update/pending-updates.js",
+    find: '!hasRule("waivedApprovals", state)',
+    put: "true",
+    says: "a build without approvals outlasts the grant that needed them",
+    test: "core/mirror/current-facts",
+  },
+  {
     file: "core/mirror/update/policy.js",
     find: '!hasRule("approverRights", at)',
     put: "true",

@@ -98,6 +98,8 @@ const introducedIn = {
   attestedTime: 5,
   /** An approval counts only while its key has all the publisher's rights. A wait for signatures ends with those rights. */
   approverRights: 5,
+  /** A change of the policy refuses the updates that it would let appear without their missing approvals. */
+  waivedApprovals: 5,
   /** A notice voids the availability votes for its content, and a lift ends the stages in its scope. */
   voidedVotes: 5,
   /** The votes for an import with witnesses, and its stage, last a day. */

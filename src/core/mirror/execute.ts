@@ -178,8 +178,11 @@ export class Execution {
     this.#ledger.state = { ...this.#ledger.state, messages: before + applications };
     for (const message of messages) {
       yield messageWork;
+      const { policy } = this.#ledger.state;
       if (this.#skips.enter({ message })) yield* this.#onMessage(message);
       else if (message.kind === messageKinds.append) this.#appends.push(undefined);
+      if (this.#ledger.state.policy !== policy)
+        yield* this.#pending.refuseWaived(policy, this.#embargoes.releasedUpdates);
       this.#assertInvariants();
       this.#leaveUnit();
     }

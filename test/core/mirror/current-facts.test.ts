@@ -12,6 +12,7 @@ import {
   messageKinds,
   type StageLink,
   signApproval,
+  signPolicy,
   signTakedown,
   stateKeys,
   voteIdOf,
@@ -130,6 +131,28 @@ describe("an approval", () => {
         if (!isBefore) network.approve(id);
         assert.deepEqual(network.vote(id, 2), counts ? ["published"] : []);
       }
+    });
+});
+
+describe("a grant that waives approvals", () => {
+  for (const protocol of [4, 5])
+    it(`refuses the builds that wait for them from version 5 on: ${protocol}`, () => {
+      const network = new Network(protocol);
+      network.grant([ann, ben], ["tree"]);
+      network.submit("unapproved", [0, 1, 2]);
+      const { id } = network.submit("approved", [0, 1]);
+      network.approve(id);
+      const { version } = network.state.policy;
+      const grant = { publisher: ann.publicKey, name: "p", trees: ["tree"] };
+      const { wire } = signPolicy(
+        { group, administrator: admin.publicKey, version, ...grant },
+        admin,
+      );
+      const outcomes = network.order([
+        { author: Author(0), kind: messageKinds.policy, bytes: wire },
+      ]);
+      assert.equal(outcomes.includes("not-permitted"), protocol === 5);
+      assert.deepEqual(network.vote(id, 2), ["published"]);
     });
 });
 

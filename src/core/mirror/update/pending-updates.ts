@@ -21,7 +21,7 @@ import { hourOf, type PendingUpdate, voteIdOf } from "../state.ts";
 import type { EncodedChanges } from "../tree/encoded-changes.ts";
 import { decideAdmission } from "./admission.ts";
 import { awaitsBuilders, buildersDigest, buildersOf, isExpired } from "./builders.ts";
-import { missingApprovals, pruneQuotaUsage, quotaOf } from "./policy.ts";
+import { missingApprovals, type Policy, pruneQuotaUsage, quotaOf } from "./policy.ts";
 import { readUpdate, type SignedUpdate, updateOf } from "./update.ts";
 
 interface PendingUpdatesDeps {
@@ -228,6 +228,18 @@ export class PendingUpdates {
       if (!isDue && !hasRule("builders", state)) return;
       if (!isDue || exempt.has(pending.id)) continue;
       yield* this.runUnit(pending, () => this.finish(this.decode(pending), "expired"));
+    }
+  }
+
+  /** Refuses the updates that lacked approvals under an earlier policy, and need none now, except those in `exempt`. */
+  *refuseWaived(policy: Policy, exempt: ReadonlySet<Digest>): Executing<void> {
+    const { state } = this.#deps.ledger;
+    if (!hasRule("waivedApprovals", state)) return;
+    const before = { ...state, policy };
+    for (const pending of [...this.#updates.values()]) {
+      if (exempt.has(pending.id) || pending.signatureWait !== undefined) continue;
+      if (awaitsBuilders(pending, before) && !awaitsBuilders(pending, state))
+        yield* this.runUnit(pending, () => this.finish(this.decode(pending), "not-permitted"));
     }
   }
 
