@@ -241,4 +241,18 @@ export const walkMutants = [
     says: "a broadcast reader waits for batches of an empty epoch",
     story: "passes an epoch without batches",
   },
+  {
+    file: "app/host/embargo/share-keeper.js",
+    find: "this.#mayAppear(embargo, seal.approvedBy)",
+    put: "true",
+    says: "a release that lacks its grant is decrypted",
+    story: "and by a missing grant",
+  },
+  {
+    file: "io/storage/cold-cache.js",
+    find: "await this.#compare(name, size, stats)",
+    put: '"evict"',
+    says: "a host evicts a file that the bucket only acknowledged",
+    story: "a bucket loses an upload",
+  },
 ];

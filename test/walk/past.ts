@@ -666,6 +666,25 @@ const stories: readonly Story[] = [
     consensus: "dag",
     steps: ["a proxy sends large files", "a text is taken down", "a proxy sends large files"],
   },
+  {
+    says: "a bucket loses an upload, and is away during a collection",
+    consensus: "dag",
+    steps: [
+      "move a host's content to a bucket",
+      "the bucket drops what it acknowledges",
+      "hosts collect while the bucket is away",
+    ],
+  },
+  {
+    says: "content is withheld by an operator, and by a missing grant",
+    consensus: "dag",
+    steps: ["an operator erases a file, and lifts that", "a release falls due without its grant"],
+  },
+  {
+    says: "a split loses a threshold key",
+    consensus: "dag",
+    steps: ["publish", "the writers make a key", "split the network"],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

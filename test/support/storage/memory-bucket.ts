@@ -3,9 +3,10 @@ import type { AddressInfo } from "node:net";
 
 /**
  * What a bucket does instead of answering. `gone`: it is not mounted. `login`: a proxy asks for a password, with 200.
- * `unjoined`: it answers the end of an upload in parts with 200, and an error in the body.
+ * `unjoined`: it answers the end of an upload in parts with 200, and an error in the body. `forgetful`: it
+ * acknowledges a large file without storing it.
  */
-export type BucketFault = "gone" | "login" | "unjoined";
+export type BucketFault = "gone" | "login" | "unjoined" | "forgetful";
 
 interface Asked {
   readonly key: string;
@@ -62,7 +63,7 @@ export class MemoryBucket {
     } else if (searchParams.has("uploads") || searchParams.has("uploadId"))
       to.writeHead(200, { etag: '"1"' }).end(this.#inParts(method, asked));
     else if (method === "PUT") {
-      this.objects.set(key, body);
+      this.#store(key, body);
       to.writeHead(200, { etag: '"1"' }).end();
     } else if (method === "DELETE") {
       this.objects.delete(key);
@@ -74,6 +75,10 @@ export class MemoryBucket {
       to.writeHead(start === undefined ? 200 : 206, { "content-length": part.length });
       to.end(method === "HEAD" ? undefined : part);
     }
+  }
+
+  #store(key: string, body: Buffer): void {
+    if (this.fault !== "forgetful" || !key.includes("/large/")) this.objects.set(key, body);
   }
 
   /** Begins, continues or ends an upload in parts. Returns the text of the answer. */

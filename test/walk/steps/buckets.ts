@@ -9,6 +9,7 @@ import type { Operation } from "../operation.ts";
 import { addFiles } from "../publishing.ts";
 import type { WalkHost, World } from "../world.ts";
 import { start, stop } from "./accidents.ts";
+import { mayCollectNow } from "./retention.ts";
 
 /** Time after which a host has freed the local copy of a file that nobody reads, milliseconds. */
 const freedMs = 45_000;
@@ -79,6 +80,32 @@ export const buckets = {
           .catch(() => undefined);
       }
       await sleep(1000);
+      world.bucket.fault = undefined;
+    },
+  },
+  "the bucket drops what it acknowledges": {
+    weight: 3,
+    when: (model) => model.stopped.size === 0 && model.inBucket.size > 0,
+    run: async (world) => {
+      const { pool, bucket } = world;
+      const tree = pool.tree("bucket");
+      world.typed.push("# the bucket acknowledges uploads without storing them");
+      bucket.fault = "forgetful";
+      await publishCold(world, tree, pool.text(tree, "large"));
+      bucket.fault = undefined;
+    },
+  },
+  "hosts collect while the bucket is away": {
+    weight: 3,
+    isSteady: true,
+    when: (model) => mayCollectNow(model) && model.inBucket.size > 0,
+    run: async (world, random) => {
+      world.model.mayCollect = true;
+      await sleep(freedMs);
+      world.bucket.fault = random.below(3) === 0 ? "login" : "gone";
+      world.typed.push(`# the bucket is away during a collection (${world.bucket.fault})`);
+      for (const { home } of inBucket(world))
+        await world.run(["gc", "--home", home], [], { killAfterMs: 60_000 }).catch(() => undefined);
       world.bucket.fault = undefined;
     },
   },

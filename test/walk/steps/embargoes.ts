@@ -1,13 +1,16 @@
 import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { defined, type Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
 import { expectSignature } from "../minisign.ts";
-import { isCalmButForShares, type Model, type Release, trees } from "../model.ts";
+import { isCalm, isCalmButForShares, type Model, type Release, trees } from "../model.ts";
 import type { Operation } from "../operation.ts";
+import { digestOf } from "../pool.ts";
 import { recordFiles } from "../publishing.ts";
 import { addOffer, mayPublishAlone, mustWait } from "../rights.ts";
 import type { World } from "../world.ts";
+import { grant, mayGrant, revoke } from "./grants.ts";
 
 /** Longer than a walk takes. */
 const laterMs = 6 * 3_600_000;
@@ -108,6 +111,30 @@ async function withdraw(world: World): Promise<void> {
   forget(model, id);
 }
 
+/** A release that cannot appear must not be readable by its hash either. */
+async function fallDueWithoutGrant(world: World): Promise<void> {
+  const { model, pool, net } = world;
+  const [tree, publisher] = [pool.tree("embargo", freeTrees(model)), pool.pick(pool.publishers)];
+  const text = pool.newText(tree);
+  await grant(world, { group: [publisher], trees: [tree] });
+  const how = [
+    "--embargo",
+    new Date(Date.now() + 3 * openMs).toISOString(),
+    "--key",
+    publisher.file,
+  ];
+  const directory = await world.tree(new Map([["blocked", text]]));
+  const { id } = JSON.parse(await world.type("publish", directory, tree, ...how, "-o", "json"));
+  model.lifted.add(id);
+  await revoke(world, publisher);
+  await sleep(6 * openMs);
+  for (const { name, url } of world.honestHosts) {
+    const { ok } = await fetch(`${url}/.smalti/blob/sha256/${digestOf(text)}`, { method: "HEAD" });
+    assert.ok(!ok, `${name} serves a release that cannot appear`);
+  }
+  await world.type("embargo", "withdraw", id, "--key", net.publisherKey);
+}
+
 const hasCapacity = (model: Model): boolean => freeTrees(model).length > 0;
 const maySign = (model: Model): boolean =>
   hasCapacity(model) && model.hasKey && model.threshold === 1;
@@ -125,6 +152,12 @@ export const embargoes = {
     run: (world, random) => publishLater(world, random, "unsignable"),
   },
   "a release appears": { weight: 6, when: (model) => nextToLift(model) !== undefined, run: lift },
+  "a release falls due without its grant": {
+    weight: 1,
+    isSteady: true,
+    when: (model) => hasCapacity(model) && mayGrant(model) && isCalm(model),
+    run: fallDueWithoutGrant,
+  },
   "a release is withdrawn": {
     weight: 2,
     when: ({ embargoes: waiting }) => waiting.size > 0,

@@ -29,7 +29,7 @@ export async function grant(
   reviewOffers(world.model);
 }
 
-async function revoke(world: World, publisher: Publisher): Promise<void> {
+export async function revoke(world: World, publisher: Publisher): Promise<void> {
   await administer(world, "revoke", publisher.signer.publicKey);
   world.model.rights.delete(publisher);
 }

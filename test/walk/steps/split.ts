@@ -76,6 +76,12 @@ async function split(world: World, random: Prng): Promise<void> {
   const [[here = ""], [there = ""]] = [a, b];
   await operate(world, here, "split", "rejoin", "--other", world.host(there).url);
   assert.equal(await operate(world, here, "cat", "half1/f"), texts[1]);
+  if (world.model.hasKey) {
+    const { stdout } = await world.ground.run(["check"], { home: world.host(here).home });
+    assert.match(stdout, /^problem: key joint was lost/m);
+    const creation = operate(world, here, "key", "create", "joint", ...world.signing());
+    await assert.rejects(creation, /publisher revoke/);
+  }
   world.model.isOver = true;
 }
 

@@ -12,7 +12,7 @@ import type { World } from "../world.ts";
 import { reconfigure } from "./accidents.ts";
 import { grant, mayGrant } from "./grants.ts";
 import { endEpoch } from "./members.ts";
-import { collectEverywhere, mayCollectNow } from "./retention.ts";
+import { collect, collectEverywhere, mayCollectNow } from "./retention.ts";
 
 const byHash = (text: string): string => `/.smalti/blob/sha256/${digestOf(text)}`;
 
@@ -130,6 +130,22 @@ async function takeDownRival(world: World, random: Prng): Promise<void> {
   await assertStatus(world, 200, `/${tree}/f`, byHash(text));
 }
 
+/** The host must fetch the file again, and go on with the heights that followed. */
+async function eraseLocally(world: World): Promise<void> {
+  const { pool } = world;
+  const [tree, host] = [pool.tree("takedown"), pool.pick(world.honestHosts)];
+  const text = pool.newText(tree);
+  const local = (...args: string[]) =>
+    world.run(["takedown", ...args, "--local", "--home", host.home]);
+  await publishFile(world, { tree, text });
+  await assertStatus(world, 200, byHash(text));
+  await local(digestOf(text), "--reason", "a mistake");
+  await collect(world, host);
+  assert.equal((await fetch(host.url + byHash(text), { method: "HEAD" })).status, 451);
+  await local("lift", digestOf(text));
+  await assertStatus(world, 200, `/${tree}/f`, byHash(text));
+}
+
 async function eraseAtOnce(world: World): Promise<void> {
   Object.assign(world.model, { erasesAtOnce: true, mayCollect: true });
   for (const { name } of world.honestHosts)
@@ -173,6 +189,12 @@ export const takedowns = {
     isSteady: true,
     when: (model) => isQuiet(model) && !model.erasesAtOnce,
     run: takeDownAndLift,
+  },
+  "an operator erases a file, and lifts that": {
+    weight: 1,
+    isSteady: true,
+    when: isQuiet,
+    run: eraseLocally,
   },
   "a publisher takes down what another one publishes": {
     weight: 1,
