@@ -283,7 +283,16 @@ export async function openClient(
     ? new WritersClock(trust, { file, onWrong })
     : undefined;
   const logWitnesses = await loadLogWitnessFlag(options.logWitnesses);
-  const client = new MirrorClient({ trust, servers, onLie, marks, maxAgeS, clock, logWitnesses });
+  const client = new MirrorClient({
+    trust,
+    servers,
+    moreServers: () => selectServers(options, trust),
+    onLie,
+    marks,
+    maxAgeS,
+    clock,
+    logWitnesses,
+  });
   return { trust, client };
 }
 

@@ -124,10 +124,20 @@ interface DescribeOptions extends SignerOptions {
 }
 
 async function describe(text: string, options: DescribeOptions): Promise<void> {
-  const member = findMember(await currentMembers(options), text);
+  const trust = await loadNewestTrust(options);
+  const member = findMember(trust.network.configuration.members, text);
   const { address = member.address, http = member.http, label = [] } = options;
   const labels = { ...member.labels, ...Object.fromEntries(label) };
   const { nodeKey } = member;
+  // The report is not verified, so its values must not be signed.
+  const { next } = await fetchEpochReport(options, trust);
+  const planned = "configuration" in next ? next.configuration.members : [];
+  const description = (one: typeof member): string =>
+    JSON.stringify([one.address, one.http, labelNames.map((name) => one.labels?.[name])]);
+  if (planned.some((one) => one.nodeKey === nodeKey && description(one) !== description(member)))
+    printStderr(
+      `warning: this replaces the planned description of ${member.name}; repeat its options to keep them; see: smalti member plan`,
+    );
   return proposeChange({ kind: "describe", nodeKey, address, http, labels }, options);
 }
 

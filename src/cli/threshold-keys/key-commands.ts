@@ -19,6 +19,7 @@ import {
   shellQuote,
   toHex,
 } from "../../core/base/index.ts";
+import { firstEpochOf } from "../../core/committee/index.ts";
 import {
   dealImportedKey,
   formatClash,
@@ -179,6 +180,14 @@ async function checkNewName(request: KeyRequest, options: CommonOptions): Promis
     refuseRepeat(
       request,
       rows.every(({ publicKey }) => publicKey !== undefined),
+    );
+  // A split keeps the policy, and loses the shares.
+  if (firstEpochOf(trust.network).parent === undefined) return;
+  const lost = (await fetchPolicyKeys(options, trust)).find((key) => key.name === name);
+  if (lost !== undefined)
+    throw new ConfigError(
+      "USAGE",
+      `key ${name} already exists. If smalti key ls shows it as lost, first run: smalti publisher revoke ${lost.publicKey}`,
     );
 }
 

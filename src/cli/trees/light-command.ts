@@ -97,6 +97,7 @@ async function runLight(link: string | undefined, flags: LightFlags): Promise<vo
     marks,
     usesLocalClock: !usesWritersClock(options, trust),
     servers: selectServers(options, trust),
+    moreServers: () => selectServers(options, trust),
     listen: splitEndpoint(options.listen),
     stateDirectory: stateDirectory(options),
     maxAgeS: options.maxAge,

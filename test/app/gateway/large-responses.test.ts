@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
+import { boundPieces } from "../../../src/app/host/gateway/limits/large-responses.ts";
 import { limits } from "../../../src/core/base/index.ts";
 
 const atOnce = 16;
@@ -65,4 +67,14 @@ test("a long response arrives whole, with its content length", async () => {
   } finally {
     await server.close();
   }
+});
+
+test("endless responses hold slots for their unread pieces, and end if none is free", async () => {
+  const client = { ip: "127.0.0.1", raw: { socket: { destroy: () => undefined } } };
+  const open = () => boundPieces(client as never, Readable.from([page]));
+  const unread = Array.from({ length: atOnce }, open);
+  for (const one of unread) assert.equal((await one.next()).done, false);
+  assert.equal((await open().next()).done, true);
+  for (const one of unread) await one.return(undefined);
+  assert.ok(Buffer.concat(await Readable.from(open()).toArray()).equals(page));
 });

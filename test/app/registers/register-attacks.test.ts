@@ -393,3 +393,12 @@ describe("successive committees", () => {
     );
   });
 });
+
+test("a batch decodes no request after one with too many items", async () => {
+  const [replica] = new RegisterHosts(new RegisterServers(), 1).replicas;
+  const dense = encode(Array(8 * limits.registersFetchedMax).fill(0));
+  const [first, second] = (await replica?.respondToBatch([dense, encode([0])])) ?? [];
+  assert.ok(first?.ok === false);
+  assert.match(first.error.detail, /items/);
+  assert.deepEqual(second, first);
+});

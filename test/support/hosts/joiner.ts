@@ -9,10 +9,12 @@ export async function joinerOf(
   name: string,
   {
     from,
+    genesis = net.testnet.genesisFile,
     label = [],
     config = "",
   }: {
     readonly from: string;
+    readonly genesis?: string;
     readonly label?: readonly string[];
     readonly config?: string;
   },
@@ -21,7 +23,7 @@ export async function joinerOf(
   const [link = 0, http = 0, admin = 0] = await freePorts(3);
   const at = `127.0.0.1:${http}`;
   const asked = await smalti([
-    ...["init", "--home", home, "--moniker", name, "--genesis", net.testnet.genesisFile],
+    ...["init", "--home", home, "--moniker", name, "--genesis", genesis],
     ...["--join", from, "--listen", at, "--net", `127.0.0.1:${link}`],
     ...label.flatMap((one) => ["--label", one]),
     ...["-o", "json"],

@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { followEpochs, genesisOf, lookUpVerified } from "../../../src/app/client/browser/index.ts";
 import { EpochTrust } from "../../../src/app/client/verify/index.ts";
 import { openLight } from "../../../src/app/host/light/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
+import { openClient } from "../../../src/cli/lib/context.ts";
 import {
   download,
   Ed25519Verifier,
@@ -21,6 +23,7 @@ describe("a replaced founder that continues from its backup", () => {
   let net: Net;
   let current: HostProcess;
   let former: HostProcess;
+  let running: MirrorClient;
   const at = (path: string) => join(net.directory, path);
   const admin = (...args: string[]) =>
     net.must(...args, "--sign-with", net.testnet.administratorKey);
@@ -41,6 +44,11 @@ describe("a replaced founder that continues from its backup", () => {
     const address = `127.0.0.1:${await freePorts(1)}`;
     former = new HostProcess({ ...founder.host, home: at("backup"), http: `http://${address}` });
     await founder.start();
+    ({ client: running } = await openClient({
+      genesis: net.testnet.genesisFile,
+      state: at("running"),
+      home: at("none"),
+    }));
     const { host, request } = await joinerOf(net, "n0", { from: founder.http });
     current = host;
     await current.start();
@@ -49,12 +57,17 @@ describe("a replaced founder that continues from its backup", () => {
     await admin("epoch", "end");
     await until(async () => (await current.status()).isSigning === true, 30_000, "it signs");
     await net.must("cp", "t", "real", "--from", current.http);
+    await until(async () => (await running.head()).height > 1, 30_000, "the founder follows");
     await founder.end();
     await former.start(["env", `SMALTI_HTTP_LISTEN=${address}`]);
   });
   after(async () => {
     await Promise.all([current?.end(), former?.end()]);
     await net.stop();
+  });
+
+  test("is not needed by a client that has run since before", async () => {
+    assert.equal((await running.newestHead()).height, (await current.status()).height);
   });
 
   test("has no newest state for a page that knows the next epoch", async () => {
@@ -123,14 +136,41 @@ describe("a replaced founder that continues from its backup", () => {
   });
 });
 
-test("a host without its signing keys does not report that it is ready", async (t) => {
+test("a host without its link port or signing keys does not report that it is ready", async (t) => {
   const net = await startNet({ writers: 1, readers: 0 });
   const { host, request } = await joinerOf(net, "n0", { from: net.host("w0").http });
   t.after(() => host.end().then(() => net.stop()));
   await publishFiles(net, "t", { f: "first" });
   await host.start();
-  rmSync(join(host.host.home, "config/keys/block.json"));
+  const config = readFileSync(join(host.host.home, "config/config.toml"), "utf8");
+  const other = createServer().listen(
+    Number(/\[net\]\nlisten = ".*:(\d+)/.exec(config)?.[1]),
+    "127.0.0.1",
+  );
+  t.after(() => other.close());
   await net.must("member", "add", request, "--sign-with", net.testnet.administratorKey);
-  await until(() => host.log.includes("cannot join"), 30_000, "it refuses");
+  await until(() => host.log.includes("[net] listen is"), 30_000, "it lacks the port");
+  rmSync(join(host.host.home, "config/keys/block.json"));
+  other.close();
+  await until(() => host.log.includes("needs a new home"), 30_000, "it lacks the keys");
   assert.doesNotMatch(await net.must("member", "plan"), /n0 is ready/);
+});
+
+test("member describe warns that it replaces a planned description", async (t) => {
+  const net = await startNet({ writers: 1, readers: 0 });
+  t.after(() => net.stop());
+  const warnings = async (label: string) =>
+    (
+      await net.run(
+        "member",
+        "describe",
+        "w0",
+        "--label",
+        label,
+        "--sign-with",
+        net.testnet.administratorKey,
+      )
+    ).stderr;
+  assert.doesNotMatch(await warnings("country=ch"), /replaces the planned/);
+  assert.match(await warnings("operator=a"), /replaces the planned/);
 });

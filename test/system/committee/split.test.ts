@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readLink } from "../../../src/app/client/links/index.ts";
+import { joinerOf } from "../../support/hosts/joiner.ts";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, smalti, until } from "../../support/hosts/net.ts";
 import { startTuned } from "../../support/hosts/repute.ts";
@@ -292,5 +293,14 @@ describe("a network that splits", () => {
     for (const host of [...a, ...b]) await appendVia(host, "both go on");
     const unknown = await smalti(["split", "follow", "0".repeat(16)], { home: net.directory });
     assert.notEqual(unknown.code, 0);
+  });
+
+  test("a host that asks to join a group follows it through the split", async (t) => {
+    const { http, host: member } = net.host("w0");
+    const genesis = join(member.home, "config", "genesis.json");
+    const { host } = await joinerOf(net, "n0", { from: http, genesis });
+    t.after(() => host.end("SIGKILL"));
+    await host.start();
+    await until(async () => (await host.tryStatus())?.group === groupA, 30_000, "it is in group A");
   });
 });

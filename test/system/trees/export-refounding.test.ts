@@ -37,6 +37,7 @@ test("an export follows a refounding that abandons an epoch and its notices", as
   for (const tree of ["u", "v"]) await net.must("publish", at("www/.smalti/packs"), tree, ...from);
   await net.must("export", at("www"), ...state, ...from);
   assert.equal(readFileSync(at("www/t/a"), "utf8"), "kept");
+  assert.match(await net.must("epoch", "accept", ...state, ...from), /nothing to accept/);
   const mirror = await startFileServer("python3", at("www"), net.directory);
   t.after(() => mirror.stop());
   await host.end();

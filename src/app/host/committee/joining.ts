@@ -21,13 +21,15 @@ interface JoiningDeps {
   /** Whether this host has all content of the heights that it retains. */
   readonly content: { readonly isComplete: boolean };
   readonly keysDirectory: string;
+  /** Whether this host could open its port for the other writers. */
+  readonly canListen: () => Promise<boolean>;
   readonly log: Log;
 }
 
 /** Reports that a joining host is ready, once it has everything that a writer needs. The writers order the report. */
 export class Joining implements Service {
   readonly #deps: JoiningDeps;
-  #hasWarned = false;
+  #lastReason: string | undefined;
 
   constructor(deps: JoiningDeps) {
     this.#deps = deps;
@@ -52,19 +54,23 @@ export class Joining implements Service {
     return heads.newest !== undefined && content.isComplete;
   }
 
+  /** Returns why this host would fail to start as a writer. */
+  async #obstacle(member: Member): Promise<string | undefined> {
+    if (!(await this.#deps.canListen())) return "the address of [net] listen is wrong or in use";
+    return loadRoleKeys(member, this.#deps.keysDirectory).then(
+      () => undefined,
+      (error: unknown) => `${messageOf(error)}; a former writer needs a new home`,
+    );
+  }
+
   async #poll(signal: AbortSignal): Promise<void> {
     const member = this.#awaited;
     if (member === undefined || !this.#isCaughtUp) return;
-    const { network, nodeKey, log, keysDirectory } = this.#deps;
-    try {
-      await loadRoleKeys(member, keysDirectory);
-    } catch (error) {
-      if (!this.#hasWarned)
-        log.error(
-          { reason: messageOf(error) },
-          "this host cannot join; a former writer needs a new home",
-        );
-      this.#hasWarned = true;
+    const { network, nodeKey, log } = this.#deps;
+    const reason = await this.#obstacle(member);
+    if (reason !== undefined) {
+      if (reason !== this.#lastReason) log.error({ reason }, "this host cannot join");
+      this.#lastReason = reason;
       return;
     }
     const body = encodeReady(network, nodeKey.signer);

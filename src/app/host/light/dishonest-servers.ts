@@ -35,9 +35,9 @@ export class DishonestServers {
   readonly #trust: Trust;
   /** Bound: the configured servers, which never change. */
   readonly #servers: readonly string[];
-  /** Bound: one row per configured server, and the rows in the file from the last 7 days. */
+  /** Bound: one row per server of the client, and the rows in the file from the last 7 days. */
   readonly #rows = new Map<string, DishonestServerRow>();
-  /** Bound: one timestamp per configured server. */
+  /** Bound: one timestamp per server of the client. */
   readonly #lastProofAttemptMs = new Map<string, number>();
   #saving: Promise<void> = Promise.resolve();
 

@@ -26,6 +26,7 @@ export interface LightOptions {
   readonly trust: Trust;
   /** Servers to fetch from. None of them is trusted. */
   readonly servers: readonly string[];
+  readonly moreServers?: () => readonly string[];
   readonly listen: { readonly host: string; readonly port: number };
   /** Directory for the newest head that was seen, and for the records of dishonest servers. */
   readonly stateDirectory: string;
@@ -67,6 +68,7 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
   const client: MirrorClient = new MirrorClient({
     trust,
     servers,
+    moreServers: options.moreServers,
     timeoutMs,
     logWitnesses: options.logWitnesses,
     marks,

@@ -59,12 +59,16 @@ const isNotMirrored = (error: unknown): boolean =>
 const isNotKept = (error: unknown): boolean =>
   isNotMirrored(error) || (error instanceof ServerError && [404, 410, 451].includes(error.status));
 
+const withoutSlash = (server: string): string => server.replace(/\/+$/, "");
+
 /** A server that responds within this many milliseconds is on the local network. */
 const nearMs = 20;
 
 export interface PoolOptions {
   /** Base URLs of the servers. None of them is trusted. */
   readonly servers: readonly string[];
+  /** Returns further servers to use now, such as the writers of the newest epoch. */
+  readonly moreServers?: (() => readonly string[]) | undefined;
   /** Called for each response that fails verification. */
   readonly onLie?: (lie: Lie) => void;
   /** Idle timeout: milliseconds without a byte after which a request is aborted. */
@@ -75,8 +79,8 @@ export interface PoolOptions {
 
 /** Untrusted servers, ranked by their behaviour so far. */
 export class ServerPool {
-  /** The base URLs, in the configured order and without trailing slashes. */
-  readonly servers: readonly string[];
+  readonly #configured: readonly string[];
+  readonly #moreServers: PoolOptions["moreServers"];
   /** Idle timeout of a request, milliseconds. */
   readonly timeoutMs: number;
   /** The responses that failed verification, oldest first. Bound: the most recent `liesMax` (256). */
@@ -88,12 +92,19 @@ export class ServerPool {
   /** Server → the shortest time until a response began, milliseconds. Bound: the configured servers. */
   readonly #quickestMs = new Map<string, number>();
 
-  constructor({ servers, onLie, timeoutMs, patienceMs }: PoolOptions) {
-    this.servers = servers.map((server) => server.replace(/\/+$/, ""));
+  constructor({ servers, moreServers, onLie, timeoutMs, patienceMs }: PoolOptions) {
+    this.#configured = servers.map(withoutSlash);
+    this.#moreServers = moreServers;
     this.timeoutMs = timeoutMs ?? patienceMs ?? defaultTimeoutMs;
     this.sources = new Sources(this.timeoutMs);
     this.#ranking = new SourceRanking(clientPolicy(this.timeoutMs));
     this.#onLie = onLie ?? (() => undefined);
+  }
+
+  /** The base URLs, in the configured order and without trailing slashes. */
+  get servers(): readonly string[] {
+    if (this.#moreServers === undefined) return this.#configured;
+    return [...new Set([...this.#configured, ...this.#moreServers().map(withoutSlash)])];
   }
 
   /** Records a response that failed verification, ranks the server last, and calls `onLie`. */

@@ -25,6 +25,7 @@ import {
 import { type Config, splitEndpoint, version } from "../../config/index.ts";
 import { type UploadService, Witness } from "../../publishing/index.ts";
 import { unorderedUpdates } from "../../retention/index.ts";
+import { canListen } from "../../setup/index.ts";
 import { type EpochStorage, executionView } from "../epoch-storage.ts";
 import type { HostContext } from "../host-context.ts";
 import { Reader } from "./reader.ts";
@@ -245,7 +246,15 @@ export function openReader(
   const mayJoin = config.role === "writer" && unsupported === undefined;
   const { keysDirectory } = host.home;
   const joining = mayJoin
-    ? [new Joining({ ...storage, nodeKey, keysDirectory, role: reader })]
+    ? [
+        new Joining({
+          ...storage,
+          nodeKey,
+          keysDirectory,
+          role: reader,
+          canListen: () => canListen(splitEndpoint(config.net.listen)),
+        }),
+      ]
     : [];
   const onPeerProgress: OpenRole["onPeerProgress"] = (url, progress) =>
     reader.onPeerProgress(url, progress);
