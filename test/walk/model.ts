@@ -146,6 +146,8 @@ export interface Model {
   mayCollect: boolean;
   /** Whether hosts erase what is taken down without a delay. */
   erasesAtOnce: boolean;
+  /** Updates in parts that have begun, and are not published. */
+  unfinishedStages: number;
   /** Whether hosts drop the messages of earlier epochs. */
   dropsHistory: boolean;
   /** A height that has a name → a file there. */

@@ -173,6 +173,7 @@ export class World {
       limitedLate: new Set(),
       mayCollect: false,
       erasesAtOnce: false,
+      unfinishedStages: 0,
       dropsHistory: false,
       named: new Map(),
       ...lying,

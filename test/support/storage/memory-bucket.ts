@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 /**
  * What a bucket does instead of answering. `gone`: it is not mounted. `login`: a proxy asks for a password, with 200.
  * `unjoined`: it answers the end of an upload in parts with 200, and an error in the body. `forgetful`: it
- * acknowledges a large file without storing it.
+ * loses a large file once its upload has been checked.
  */
 export type BucketFault = "gone" | "login" | "unjoined" | "forgetful";
 
@@ -25,6 +25,7 @@ export class MemoryBucket {
   fault: BucketFault | undefined;
   /** Upload → its parts, by their numbers. */
   readonly #uploads = new Map<string, Buffer[]>();
+  readonly #unread = new Set<string>();
   #uploadsBegun = 0;
   readonly #server = createServer((request, response) => void this.#answer(request, response));
 
@@ -63,7 +64,8 @@ export class MemoryBucket {
     } else if (searchParams.has("uploads") || searchParams.has("uploadId"))
       to.writeHead(200, { etag: '"1"' }).end(this.#inParts(method, asked));
     else if (method === "PUT") {
-      this.#store(key, body);
+      this.objects.set(key, body);
+      this.#unread.add(key);
       to.writeHead(200, { etag: '"1"' }).end();
     } else if (method === "DELETE") {
       this.objects.delete(key);
@@ -74,11 +76,13 @@ export class MemoryBucket {
       const part = start === undefined ? found : found.subarray(Number(start), Number(end) + 1);
       to.writeHead(start === undefined ? 200 : 206, { "content-length": part.length });
       to.end(method === "HEAD" ? undefined : part);
+      this.#readBack(key);
     }
   }
 
-  #store(key: string, body: Buffer): void {
-    if (this.fault !== "forgetful" || !key.includes("/large/")) this.objects.set(key, body);
+  #readBack(key: string): void {
+    if (this.#unread.delete(key) && key.includes("/large/") && this.fault === "forgetful")
+      this.objects.delete(key);
   }
 
   /** Begins, continues or ends an upload in parts. Returns the text of the answer. */

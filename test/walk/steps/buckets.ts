@@ -89,10 +89,12 @@ export const buckets = {
     run: async (world) => {
       const { pool, bucket } = world;
       const tree = pool.tree("bucket");
-      world.typed.push("# the bucket acknowledges uploads without storing them");
+      world.typed.push("# the bucket loses uploads");
       bucket.fault = "forgetful";
       await publishCold(world, tree, pool.text(tree, "large"));
       bucket.fault = undefined;
+      // Before any read, which would repair the file.
+      await compareBucket(world);
     },
   },
   "hosts collect while the bucket is away": {

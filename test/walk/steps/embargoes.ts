@@ -112,7 +112,7 @@ async function withdraw(world: World): Promise<void> {
 }
 
 /** A release that cannot appear must not be readable by its hash either. */
-async function fallDueWithoutGrant(world: World): Promise<void> {
+async function fallDueWithoutGrant(world: World, random: Prng): Promise<void> {
   const { model, pool, net } = world;
   const [tree, publisher] = [pool.tree("embargo", freeTrees(model)), pool.pick(pool.publishers)];
   const text = pool.newText(tree);
@@ -126,7 +126,8 @@ async function fallDueWithoutGrant(world: World): Promise<void> {
   const directory = await world.tree(new Map([["blocked", text]]));
   const { id } = JSON.parse(await world.type("publish", directory, tree, ...how, "-o", "json"));
   model.lifted.add(id);
-  await revoke(world, publisher);
+  if (model.protocol < 5 || random.below(4) === 0) await revoke(world, publisher);
+  else await grant(world, { group: pool.publishers, trees: [tree], needs: 2 });
   await sleep(6 * openMs);
   for (const { name, url } of world.honestHosts) {
     const { ok } = await fetch(`${url}/.smalti/blob/sha256/${digestOf(text)}`, { method: "HEAD" });

@@ -4,8 +4,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { type PlannedChange, publishStream } from "../../../src/app/client/publish/index.ts";
 import { EpochTrust } from "../../../src/app/client/verify/index.ts";
-import type { Prng } from "../../../src/core/base/index.ts";
-import { anyWriter, isCalm, type Publisher } from "../model.ts";
+import { limits, type Prng } from "../../../src/core/base/index.ts";
+import { anyWriter, isCalm, type Model, type Publisher } from "../model.ts";
 import type { Operation } from "../operation.ts";
 import { digestOf } from "../pool.ts";
 import { addFiles, type Files, recordFiles } from "../publishing.ts";
@@ -37,6 +37,7 @@ async function publishInParts(
     }
   }
   world.typed.push(`# ${[...files.keys()].join(", ")} go to the tree ${tree} in parts`);
+  world.model.unfinishedStages++;
   await publishStream({
     trust: new EpochTrust(world.net.trust),
     writers: world.writers,
@@ -46,6 +47,7 @@ async function publishInParts(
     changes: changes(),
     partBytes: 1,
   });
+  world.model.unfinishedStages--;
   recordFiles(world, tree, files);
 }
 
@@ -53,6 +55,9 @@ function drawUpdate({ pool }: World, tree: string, paths: Iterable<string>): Sta
   const files = new Map([...paths].map((path) => [path, pool.text(tree)]));
   return { tree, publisher: pool.publisher(tree), files };
 }
+
+const mayStage = ({ unfinishedStages }: Model): boolean =>
+  unfinishedStages < limits.stagesPerPublisherMax;
 
 const abandon = (): Promise<void> => Promise.reject(new Error("abandoned"));
 
@@ -135,7 +140,7 @@ async function rollBack(world: World, random: Prng): Promise<void> {
 const betweenParts = (...events: readonly Operation["run"][]): Operation => ({
   weight: 1,
   isSteady: true,
-  when: isCalm,
+  when: (model) => isCalm(model) && mayStage(model),
   run: (world, random) =>
     stageUpdate(world, random, async (tree) => {
       for (const event of events) await event(world, random);
@@ -163,10 +168,10 @@ export const interruptedStages = {
 
 /** Updates in parts. */
 export const stages = {
-  "an update is staged in parts": { weight: 2, run: stageUpdate },
+  "an update is staged in parts": { weight: 2, when: mayStage, run: stageUpdate },
   "an update in parts begins": {
     weight: 6,
-    when: ({ protocol }) => protocol >= 5,
+    when: (model) => model.protocol >= 5 && mayStage(model),
     run: (world) => (world.openStages.length < 2 ? openStage(world) : Promise.resolve()),
   },
   "an update in parts ends": { weight: 4, run: async (world) => world.openStages.shift()?.(true) },
