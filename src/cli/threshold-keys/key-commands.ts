@@ -337,7 +337,7 @@ export async function sign(
     if (taken.length > 0)
       throw new ConfigError(
         "USAGE",
-        `${other.name} already signs ${taken.map(patternText).join(", ")}, and a file gets one signature per format; remove that rule with: smalti key unsign ${other.name} PATTERN`,
+        `${other.name} already signs ${taken.map(patternText).join(", ")}, and a file gets one signature per format; remove that rule with: smalti key unsign ${other.name} ${taken.includes(logRule) ? "--log" : "PATTERN"}`,
       );
   }
   // New terms take the position of the old ones, because the first matching rule wins.

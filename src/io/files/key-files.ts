@@ -1,6 +1,6 @@
 import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto";
 import { constants } from "node:fs";
-import { type FileHandle, mkdir, open, readFile, unlink } from "node:fs/promises";
+import { chmod, type FileHandle, mkdir, open, readFile, unlink } from "node:fs/promises";
 import { dirname } from "node:path";
 import {
   codeOf,
@@ -73,7 +73,12 @@ export async function eraseKeyFile(path: string): Promise<void> {
 }
 
 async function overwrite(path: string): Promise<void> {
-  const handle = await open(path, constants.O_RDWR | constants.O_NOFOLLOW);
+  const flags = constants.O_RDWR | constants.O_NOFOLLOW;
+  const handle = await open(path, flags).catch(async (error: unknown) => {
+    if (!hasCode(error, "EACCES")) throw error;
+    await chmod(path, 0o600);
+    return open(path, flags);
+  });
   try {
     const { size } = await handle.stat();
     await handle.write(Buffer.alloc(size), 0, size, 0);

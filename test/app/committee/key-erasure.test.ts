@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { chmod, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -13,6 +13,7 @@ import {
 import {
   EpochEnd,
   eraseUnneededKeys,
+  hasErasureFailed,
   loadSavedShares,
 } from "../../../src/app/host/committee/index.ts";
 import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
@@ -165,4 +166,15 @@ test("a key file that a crash left overwritten hides no other key", async (t) =>
   const member = { name: "w", blockKey: block.publicKey, cosignKey: cosign.publicKey };
   assert.equal((await loadRoleKeys(member, keysDirectory)).block.publicKey, block.publicKey);
   assert.deepEqual([...(await loadBlockKeys(keysDirectory)).keys()], [block.publicKey]);
+});
+
+test("a failed erasure is reported until one succeeds, also of a read-only key", async (t) => {
+  const { world, erase, keysDirectory } = await afterEpoch(t);
+  world.talk();
+  await chmod(join(keysDirectory, "block.json"), 0o644);
+  await assert.rejects(erase());
+  assert.equal(hasErasureFailed(keysDirectory), true);
+  await chmod(join(keysDirectory, "block.json"), 0o400);
+  assert.equal((await erase()).hasOldKey, false);
+  assert.equal(hasErasureFailed(keysDirectory), false);
 });

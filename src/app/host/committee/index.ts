@@ -26,7 +26,12 @@ export {
 export { epochRoutes } from "./epoch-routes.ts";
 export { SplitReachedError, storeHops } from "./hops.ts";
 export { Joining } from "./joining.ts";
-export { areSharingsCertified, eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
+export {
+  areSharingsCertified,
+  eraseUnneededKeys,
+  hasCertified,
+  hasErasureFailed,
+} from "./key-erasure.ts";
 
 export { MembershipService } from "./membership-service.ts";
 export { MessageRelay, type RelayChannel } from "./message-relay.ts";

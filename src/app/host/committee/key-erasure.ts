@@ -105,6 +105,13 @@ async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[])
  * the process; removed when the erasure ends.
  */
 const running = new Map<string, Promise<unknown>>();
+/** The directories whose last erasure failed. Bound: one per host in the process. */
+const failing = new Set<string>();
+
+/** Whether the last {@link eraseUnneededKeys} in a directory threw. */
+export function hasErasureFailed(keysDirectory: string): boolean {
+  return failing.has(keysDirectory);
+}
 
 /**
  * Erases the keys and shares of earlier epochs that no resharing needs. Returns the number of erased key files, and whether
@@ -128,10 +135,12 @@ export function eraseUnneededKeys(
     await eraseLeftovers(keysDirectory);
     await updateSavedShares(owner, sharings);
     const erased = await eraseOldKeys(keysDirectory, { network, nodeKey: nodeKey.publicKey, kept });
+    failing.delete(keysDirectory);
     return { erased, isKeeping: kept.size > 0 };
   };
   const result = (running.get(keysDirectory) ?? Promise.resolve()).then(erase, erase);
   running.set(keysDirectory, result);
+  result.catch(() => failing.add(keysDirectory));
   return result.finally(() => {
     if (running.get(keysDirectory) === result) running.delete(keysDirectory);
   });

@@ -2,6 +2,7 @@ import { bytesText, limits } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { Symptom } from "../../shared/health/index.ts";
+import { hasErasureFailed } from "../committee/index.ts";
 import type { DiskUse } from "../monitor/index.ts";
 import { backupSymptoms } from "../monitor/index.ts";
 import type { FeatureLookup } from "./feature.ts";
@@ -87,6 +88,8 @@ export async function upkeepSymptoms(
   ];
   if (use(epochsFeature).snapshots.isMissing)
     symptoms.push({ code: "snapshot-missing", evidence: "has no snapshot of this epoch's state" });
+  if (hasErasureFailed(host.home.keysDirectory))
+    symptoms.push({ code: "keys-unerased", evidence: "cannot erase the keys of earlier epochs" });
   const unchecked = use(signingFeature).signer.uncheckedTrees.join(", ");
   if (unchecked !== "")
     symptoms.push({

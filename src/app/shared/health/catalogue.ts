@@ -54,6 +54,9 @@ const symptomKinds = {
   "keys-unwritable": {
     cure: "on that host, give its user write access to config/keys, or remount it",
   },
+  "keys-unerased": {
+    cure: "on that host, make its user the owner of all files in config/keys; its log has the cause",
+  },
   "snapshot-missing": {
     cure: "remove the cause that the log of that host names; then run: smalti epoch end",
   },
