@@ -245,6 +245,10 @@ export const limits = {
   httpPipelineLengthMax: 1024,
   /** Estimated memory of all request bodies and pipelined requests. More closes a connection of the address that has the most. */
   httpRequestMemoryBytesMax: 100_663_296,
+  /** Small blobs that an upload or a relay collects before it stores them. */
+  uploadBatchBytes: 4_194_304,
+  /** Estimated memory of the batches of all uploads and relays. More closes a connection of the address that has the most. */
+  httpStreamMemoryBytesMax: 402_653_184,
   /** Connections of one client (IPv4 address or IPv6 /64) whose request is queued. One more gets a 503. */
   httpQueuedPerClientMax: 2048,
   /** Message in an error response from another host, in bytes. The rest is truncated. */

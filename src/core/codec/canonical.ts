@@ -27,7 +27,6 @@ const strict = {
   allowUndefined: false,
   allowInfinity: false,
   allowNaN: false,
-  rejectDuplicateMapKeys: true,
 } as const;
 
 /**
@@ -151,6 +150,8 @@ class CanonicalTokenizer extends Tokenizer {
       if (!this.#keepsBom) token.value = (token.value as string).replace(/^\uFEFF/, "");
     }
     if (token.type === Type.float) throw new CodedError("NOT_CANONICAL", "a float");
+    // At once, because a map with long keys takes quadratic time to build.
+    if (token.type === Type.map) throw new CodedError("NOT_CANONICAL", "a map");
     return token;
   }
 }

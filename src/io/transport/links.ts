@@ -14,6 +14,7 @@ import {
 import { dial } from "../dial/index.ts";
 import { createSelfSigned, type TlsCertificate } from "./certificate.ts";
 import { FrameReader, framed } from "./frames.ts";
+import { Handshakes, handshakeMs } from "./handshakes.ts";
 import { Heartbeats, type Liveness, livenessTickMs, Probes } from "./liveness.ts";
 
 /** A writer to link to. */
@@ -41,11 +42,8 @@ export interface LinkEvents {
   refused(reason: string): void;
 }
 
-const handshakeMs = 5000;
 /** Exponential backoff between attempts to dial a peer. Restarted writers reconnect within 1.5 times `maxMs`. */
 const redialDelay = { firstMs: 100, maxMs: 1000 };
-/** Most unauthenticated connections at a time. */
-const unauthenticatedMax = 64;
 /** Rate limit for new links per peer. Each one costs a hello and a response with what the peer lacks. */
 const newLinkRate = { everyMs: 1000, burst: 8 };
 /** The ALPN name with which both ends promise heartbeats. */
@@ -92,8 +90,7 @@ export class Links {
   readonly #newLinkLimiter = new KeyedRateLimiter<Author>(newLinkRate);
   /** Bound: one connection per dialled writer; removed when it closes. */
   readonly #connecting = new Set<TLSSocket>();
-  /** Bound: `unauthenticatedMax` (64) sockets, each for `handshakeMs` (5 s); beyond that the oldest is destroyed. */
-  readonly #unauthenticated = new Set<Socket>();
+  readonly #handshakes = new Handshakes();
   #livenessTimer: NodeJS.Timeout | undefined;
   #sessions = 0;
   #sentBytes = 0;
@@ -127,8 +124,7 @@ export class Links {
       },
       (socket) => this.#onIncoming(socket),
     );
-    // The oldest unauthenticated socket is evicted, so that outsiders cannot lock writers out.
-    this.#server.on("connection", (socket: Socket) => this.#onConnection(socket));
+    this.#server.on("connection", (socket: Socket) => this.#handshakes.add(socket));
     this.#server.on("tlsClientError", (error) =>
       this.#events.refused(`handshake: ${error.message}`),
     );
@@ -222,12 +218,13 @@ export class Links {
     this.#stop.abort();
     clearInterval(this.#livenessTimer);
     for (const timer of this.#timers.values()) clearTimeout(timer);
-    for (const socket of [...this.#connecting, ...this.#unauthenticated]) socket.destroy();
+    for (const socket of this.#connecting) socket.destroy();
+    this.#handshakes.close();
     for (const link of this.#links.values()) link.socket.destroy();
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
   }
 
-  #isWithheldEverywhere(peer: Author): boolean {
+  #isBanned(peer: Author): boolean {
     return (this.#bannedUntil.get(peer) ?? 0) > performance.now();
   }
 
@@ -285,17 +282,6 @@ export class Links {
     });
   }
 
-  #onConnection(socket: Socket): void {
-    this.#unauthenticated.add(socket);
-    socket.once("close", () => this.#unauthenticated.delete(socket));
-    const [oldest] = this.#unauthenticated;
-    if (this.#unauthenticated.size > unauthenticatedMax) oldest?.destroy();
-    const timer = setTimeout(() => {
-      if (this.#unauthenticated.has(socket)) socket.destroy();
-    }, handshakeMs);
-    timer.unref();
-  }
-
   #onIncoming(socket: TLSSocket): void {
     socket.on("error", () => undefined);
     const { key, release } = peerIdentity(socket);
@@ -304,10 +290,7 @@ export class Links {
       this.#events.refused(`unexpected connection from ${socket.remoteAddress ?? "?"}`);
       return void socket.destroy();
     }
-    for (const raw of this.#unauthenticated) {
-      if (raw.remotePort === socket.remotePort && raw.remoteAddress === socket.remoteAddress)
-        this.#unauthenticated.delete(raw);
-    }
+    this.#handshakes.onAuthenticated(socket, peer.author);
     this.#establish(socket, { peer: peer.author, release });
   }
 
@@ -316,7 +299,7 @@ export class Links {
     socket: TLSSocket,
     { peer, release }: { readonly peer: Author; readonly release: string | undefined },
   ): boolean {
-    if (this.#isWithheldEverywhere(peer)) {
+    if (this.#isBanned(peer)) {
       socket.destroy();
       return false;
     }

@@ -50,3 +50,10 @@ test("the client that received least is next, and then the one that waited longe
   );
   assert.equal(await turns.run(0, async () => "still free"), "still free");
 });
+
+test("clients of a yielding queue take turns", async () => {
+  const queue = new YieldingQueue();
+  const served: string[] = [];
+  await Promise.all([..."aaaab"].map((client) => queue.run(() => served.push(client), client)));
+  assert.equal(served.join(""), "aabaa");
+});

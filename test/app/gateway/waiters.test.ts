@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { originOf, Waiters } from "../../../src/app/host/gateway/limits/waiters.ts";
+import { Waiters } from "../../../src/app/host/gateway/limits/waiters.ts";
 import { Notifier } from "../../../src/app/shared/async/notifier.ts";
+import { originOf } from "../../../src/io/dial/index.ts";
 
 describe("waiting requests", () => {
   test("if all slots are taken, the busiest address loses its oldest request", () => {

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
 import {
@@ -127,4 +128,17 @@ test("an abandoned upload gives up its content only when space is short", async 
     [isOpenAfter(600_000, false), isOpenAfter(60_000, true), isOpenAfter(600_000, true)],
     [true, true, false],
   );
+});
+
+test("empty blobs fill a batch too", async (t) => {
+  const digest = sha256(Buffer.alloc(0));
+  const batches: number[] = [];
+  const blobs = { putSmall: async ({ length }: unknown[]) => batches.push(length) };
+  const service = new UploadService(verifier, () => ({ blobs }) as never);
+  t.mock.method(service, "find", () => ({ ok: true, value: { blobs: new Map([[digest, 0]]) } }));
+  await service.putBlobs(
+    digest,
+    Readable.from([Buffer.from(`${digest}00000000`.repeat(20_000), "hex")]),
+  );
+  assert.deepEqual(batches, [16_384, 3616]);
 });

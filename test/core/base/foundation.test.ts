@@ -368,3 +368,8 @@ test("signed bytes begin with their kind, so that no signature serves another pu
     assert.equal(bytes.subarray(-32).toString("hex"), digest);
   }
 });
+
+test("a map is refused before its first key is read", () => {
+  const decoded = decode(Buffer.from("a10102", "hex"), 1);
+  assert.equal(decoded.ok || decoded.error.code, "MALFORMED_CBOR");
+});

@@ -276,7 +276,7 @@ describe("frames that a cheater sends", () => {
     for (let i = 0; i < 1000; i++) inbox.push(message(3, 2));
     assert.equal(inbox.queuedBytes(Author(3)), 1000 * (limits.frameOverheadBytes + 2));
     assert.equal(inbox.queuedBytes(Author(1)), 0);
-    while (!inbox.isEmpty) inbox.take();
+    while (!inbox.isEmpty) Array.from(inbox.take());
     assert.equal(inbox.queuedBytes(Author(3)), 0);
   });
 
@@ -286,7 +286,7 @@ describe("frames that a cheater sends", () => {
     inbox.push(message(1, 9));
     inbox.push({ type: "tick" });
     inbox.push(message(1, 10));
-    const taken = inbox.take();
+    const taken = Array.from(inbox.take());
     const place = (test: (input: HostInput) => boolean): number => taken.findIndex(test);
     assert.ok(place((input) => input.type === "message" && input.frame.length === 9) <= 2);
     assert.ok(place((input) => input.type === "message" && input.frame.length === 10) <= 5);
@@ -299,7 +299,7 @@ describe("frames that a cheater sends", () => {
     for (let i = 1; i <= 500; i++) for (const peer of [1, 2]) inbox.push(message(peer, i));
     const seen = new Map<number, number[]>();
     while (!inbox.isEmpty)
-      for (const input of inbox.take())
+      for (const input of Array.from(inbox.take()))
         if (input.type === "message")
           seen.set(input.peer, [...(seen.get(input.peer) ?? []), input.frame.length]);
     for (const lengths of seen.values())
@@ -414,4 +414,15 @@ test("payload of a convicted writer starts no round", () => {
 
 test("a probe takes two bytes", () => {
   assert.equal(encodeMessage({ type: "probe" }).length, 2);
+});
+
+test("a peer with costly frames gets one time slice of an iteration", () => {
+  const inbox = new Inbox<HostInput>();
+  for (let i = 0; i < 40; i++)
+    inbox.push({ type: "message", peer: Author(i % 2), frame: Uint8Array.of(i) });
+  let [costly, cheap] = [0, 0];
+  for (const input of inbox.take(() => 10 * costly))
+    if ("peer" in input && input.peer === 0) costly++;
+    else cheap++;
+  assert.deepEqual([costly, cheap], [3, 20]);
 });

@@ -162,7 +162,7 @@ export class HostLoop<
       while (!this.#inbox.isEmpty && !this.#isStopped) {
         // Inputs that arrive together are stepped together and share one sync.
         await this.#clock.arrived();
-        await this.#runIteration(this.#inbox.take());
+        await this.#runIteration();
       }
     } catch (error) {
       this.#isStopped = true;
@@ -174,9 +174,11 @@ export class HostLoop<
     }
   }
 
-  async #runIteration(inputs: readonly Input[]): Promise<void> {
+  async #runIteration(): Promise<void> {
     const pending = this.#deferred;
-    for (const input of inputs) {
+    const inputs: Input[] = [];
+    for (const input of this.#inbox.take(this.#clock.elapsedMs)) {
+      inputs.push(input);
       const { records, effects } = this.#host.step(input, this.#clock.nowMs());
       for (const record of records) pending.records.push(record);
       for (const effect of effects) pending.effects.push(effect);

@@ -1,13 +1,11 @@
-import { type Author, assert, limits } from "../../../core/base/index.ts";
+import { type Author, assert, defined, limits } from "../../../core/base/index.ts";
 import type { FollowerInput, HostInput } from "../../../core/replica/index.ts";
 
 /** The inputs of a writer's or a follower's loop. */
 export type LoopInput = HostInput | FollowerInput;
 
-/**
- * Most inputs that one loop iteration takes from this host and from each peer. The rest wait for the next iteration.
- */
-const inputsPerIterationMax = { local: 512, peer: 64 };
+/** Most inputs and time that one loop iteration spends on this host and on each peer. The rest wait for the next one. */
+const iterationMax = { local: { inputs: 512, ms: Infinity }, peer: { inputs: 64, ms: 25 } };
 
 /** A FIFO queue. `#head` is the index of the next input. */
 class InputQueue<Input extends LoopInput> {
@@ -19,8 +17,8 @@ class InputQueue<Input extends LoopInput> {
   #head = 0;
   bytes = 0;
 
-  get isEmpty(): boolean {
-    return this.#head === this.#inputs.length;
+  get length(): number {
+    return this.#inputs.length - this.#head;
   }
 
   push(input: Input): void {
@@ -28,10 +26,9 @@ class InputQueue<Input extends LoopInput> {
     this.bytes += queuedCost(input);
   }
 
-  take(max: number): Input[] {
-    const taken = this.#inputs.slice(this.#head, this.#head + max);
-    this.#head += taken.length;
-    for (const input of taken) this.bytes -= queuedCost(input);
+  shift(): Input {
+    const taken = defined(this.#inputs[this.#head++], "a queued input");
+    this.bytes -= queuedCost(taken);
     assert(this.bytes >= 0, "the queued bytes are never negative");
     // Dropping taken inputs only once they are half of the array keeps the cost per input constant.
     if (2 * this.#head >= this.#inputs.length) {
@@ -53,7 +50,7 @@ export class Inbox<Input extends LoopInput> {
   readonly #peers = new Map<Author, InputQueue<Input>>();
 
   get isEmpty(): boolean {
-    return this.#queues().every((queue) => queue.isEmpty);
+    return this.#queues().every(({ length }) => length === 0);
   }
 
   #queues(): InputQueue<Input>[] {
@@ -76,19 +73,24 @@ export class Inbox<Input extends LoopInput> {
     return this.#peers.get(peer)?.bytes ?? 0;
   }
 
-  /** Takes the inputs of one iteration, round-robin over the queues. Inputs of the same queue stay in order. */
-  take(): Input[] {
-    const batches = this.#queues().map((queue) =>
-      queue.take(queue === this.#local ? inputsPerIterationMax.local : inputsPerIterationMax.peer),
-    );
-    const taken: Input[] = [];
-    const longest = Math.max(...batches.map(({ length }) => length));
-    for (let i = 0; i < longest; i++)
-      for (const inputs of batches) {
-        const input = inputs[i];
-        if (input !== undefined) taken.push(input);
+  /**
+   * Takes the inputs of one iteration, round-robin over the queues. Inputs of the same queue stay in order. The time until
+   * the caller asks for the next input is charged to the peer of the last one.
+   */
+  *take(elapsedMs: () => number = () => 0): Generator<Input> {
+    let turns = this.#queues().map((queue) => {
+      const { inputs, ms } = iterationMax[queue === this.#local ? "local" : "peer"];
+      return { queue, inputs: Math.min(inputs, queue.length), ms };
+    });
+    while (turns.length > 0) {
+      turns = turns.filter(({ inputs, ms }) => inputs > 0 && ms > 0);
+      for (const turn of turns) {
+        const startedMs = elapsedMs();
+        yield turn.queue.shift();
+        turn.inputs--;
+        turn.ms -= elapsedMs() - startedMs;
       }
-    return taken;
+    }
   }
 }
 

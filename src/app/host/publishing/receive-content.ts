@@ -5,7 +5,9 @@ import { freeBuffer } from "../../shared/http/index.ts";
 import type { Arrivals } from "./arrivals.ts";
 
 /** Small blobs are stored together once they have this many bytes, or have waited for this many milliseconds. */
-const batchMax = { bytes: 4 * 1024 * 1024, ms: 100 };
+const batchMax = { bytes: limits.uploadBatchBytes, ms: 100 };
+/** The memory that an empty blob takes in a batch. */
+export const blobOverheadBytes = 256;
 /** A blob up to this size is read into memory, so that the next one can arrive while it is written. */
 const bufferedBytesMax = 4 * limits.blobChunkBytes;
 /** Bytes that wait in memory until they are durable, and the number of writes in progress. */
@@ -98,8 +100,7 @@ class Receiver {
     this.#sink.onBytes?.(size);
     if (this.#batch.length === 0) this.#batchStartMs = performance.now();
     this.#batch.push({ digest, bytes });
-    // An empty blob takes memory too.
-    this.#batchBytes += size + 256;
+    this.#batchBytes += size + blobOverheadBytes;
     const isDue = performance.now() - this.#batchStartMs >= batchMax.ms;
     if (isDue || this.#batchBytes >= batchMax.bytes) this.#storeBatch();
   }

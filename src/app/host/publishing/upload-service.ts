@@ -33,11 +33,11 @@ import {
   receiveChanges,
   takedownRefusal,
 } from "./receive-changes.ts";
+import { blobOverheadBytes } from "./receive-content.ts";
 import { closeIdleUploads, freeUploadSlot, type OpenUpload, transferring } from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
-const storeBatchBytes = 4 * 1024 * 1024;
 
 /** What the upload service needs from its writer. */
 export interface UploadWriter extends RefusingWriter {
@@ -420,8 +420,8 @@ async function receiveBlobs(
       }
       batch.push(item);
       stored++;
-      bytes += item.bytes.length;
-      if (bytes < storeBatchBytes) continue;
+      bytes += item.bytes.length + blobOverheadBytes;
+      if (bytes < limits.uploadBatchBytes) continue;
       await blobs.putSmall(batch);
       batch = [];
       bytes = 0;

@@ -29,7 +29,7 @@ export interface RegisterWriterIdentity {
 const removalBatchSize = 4096;
 const epochOver = fail("OTHER_EPOCH", "the epoch has ended meanwhile");
 
-type LowPriorityRunner = <T>(work: () => Promise<T>) => Promise<T>;
+type LowPriorityRunner = <T>(work: () => Promise<T>, client?: string) => Promise<T>;
 
 interface EntryOptions {
   readonly writer?: RegisterWriterIdentity | undefined;
@@ -254,12 +254,13 @@ export class RegisterReplica {
   async respond(
     wire: Uint8Array,
     wait?: { readonly ms: number; readonly signal?: AbortSignal; readonly known?: Digest },
+    client?: string,
   ): Promise<Result<Uint8Array>> {
     const decoded = decodeRequest(wire);
     if (!decoded.ok) return decoded;
     const request = decoded.value;
     if (request.kind === "inventory" || request.kind === "fetch")
-      return this.#runLowPriority(async () => this.#serveTransfer(request));
+      return this.#runLowPriority(async () => this.#serveTransfer(request), client);
     const refusal = this.#checkRequest(request);
     if (refusal !== undefined) return refusal;
     const server = defined(this.#server, "it is a writer");
@@ -268,7 +269,7 @@ export class RegisterReplica {
       await this.#changeWaiters.until(name, () => this.#currentRecordId(name) !== wait.known, wait);
     const response =
       name === undefined
-        ? await this.#runLowPriority(() => this.#handle(server, request, name))
+        ? await this.#runLowPriority(() => this.#handle(server, request, name), client)
         : await this.#handle(server, request, name);
     if (!response.ok) return response;
     const [reply] = server.sign([response.value]);

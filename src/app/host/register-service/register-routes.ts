@@ -28,7 +28,7 @@ export function registerRoutes(server: FastifyInstance, service: () => RegisterS
       const longPoll = isDigest(known) ? { ...wait, known } : wait;
       const body = bodyOf(request);
       const response = await (many === undefined
-        ? service().respond(body, longPoll)
+        ? service().respond(body, longPoll, clientOf(request))
         : service().respondToBatch(body));
       if (!response.ok) return sendResult(reply, response);
       const { buffer, byteOffset, byteLength } = response.value;

@@ -153,7 +153,7 @@ export class RegisterService implements Service {
         below: (n) => transport().below(n),
       },
       nowMs: () => performance.now(),
-      runLowPriority: (work) => this.#lowPriority.run(work),
+      runLowPriority: (work, client) => this.#lowPriority.run(work, client),
       mayWrite: (publisher, name) => {
         const { policy, tsMs } = deps().role.state;
         // Order time stands still while nothing is ordered, but grants must still expire.
@@ -193,6 +193,7 @@ export class RegisterService implements Service {
   async respond(
     request: Uint8Array,
     wait: Wait & { readonly known?: Digest },
+    client?: string,
   ): Promise<Result<Uint8Array>> {
     if (this.#host === undefined) {
       const decoded = decodeRequest(request);
@@ -204,7 +205,7 @@ export class RegisterService implements Service {
             "this host is not a writer of the network; send the request to a writer",
           );
     }
-    return this.#host.respond(request, wait.ms === 0 ? undefined : wait);
+    return this.#host.respond(request, wait.ms === 0 ? undefined : wait, client);
   }
 
   async respondToBatch(requests: Uint8Array): Promise<Result<Uint8Array>> {

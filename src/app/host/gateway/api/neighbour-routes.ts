@@ -1,5 +1,6 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
 import { type Digest, isDigest, limits, type Result } from "../../../../core/base/index.ts";
+import { originOf } from "../../../../io/dial/index.ts";
 import {
   exchangeEndpoint,
   type NeighbourReport,
@@ -10,7 +11,6 @@ import {
   partRoute,
 } from "../../../shared/api/index.ts";
 import { sendThroughBuffer } from "../files/stream-response.ts";
-import { originOf } from "../limits/waiters.ts";
 import { bodyOf, isLoopback, refuseCode, sendResult } from "../responses.ts";
 
 /** Size limit of a gossip message with the maximum number of mirror records, bytes. */

@@ -2,8 +2,8 @@ import type { Server } from "node:http";
 import type { Socket } from "node:net";
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
+import { originOf } from "../../../../io/dial/index.ts";
 import { BusyError, type FairLimiter, FairScheduler } from "../../../shared/async/index.ts";
-import { originOf } from "./waiters.ts";
 
 /** Bound: one per HTTP server. */
 const schedulers = new WeakMap<Server, FairScheduler>();

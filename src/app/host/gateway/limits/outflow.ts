@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { limits } from "../../../../core/base/index.ts";
+import { originOf } from "../../../../io/dial/index.ts";
 import { Limiter } from "../../../shared/async/index.ts";
-import { originOf } from "./waiters.ts";
 
 /** The more slots are in use, the less a further response holds in memory. */
 const tiers = [

@@ -1,6 +1,6 @@
-import { isIPv6 } from "node:net";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
+import { originOf } from "../../../../io/dial/index.ts";
 import type { Wait } from "../../../shared/async/index.ts";
 
 const waitMsMax = 30_000;
@@ -10,16 +10,6 @@ function requestedWaitMs(request: FastifyRequest): number {
   const { wait } = request.query as { wait?: string };
   const seconds = Number(wait ?? 0);
   return Number.isFinite(seconds) && seconds > 0 ? Math.min(seconds * 1000, waitMsMax) : 0;
-}
-
-/** Returns the origin to which limits apply: an IPv4 address, or an IPv6 /64, because one subscriber has all of it. */
-export function originOf(ip: string): string {
-  if (!isIPv6(ip) || ip.includes(".")) return ip;
-  const [before = "", after] = ip.split("::");
-  const head = before.split(":").filter((group) => group !== "");
-  const tail = after?.split(":").filter((group) => group !== "") ?? [];
-  const zeros = after === undefined ? 0 : 8 - head.length - tail.length;
-  return [...head, ...Array<string>(Math.max(0, zeros)).fill("0"), ...tail].slice(0, 4).join(":");
 }
 
 /**
