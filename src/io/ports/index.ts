@@ -294,8 +294,11 @@ export interface BlobSuspects {
   onAdded: () => void;
   /** Adds a blob that is needed, and is missing or damaged. */
   add(blob: SizedBlob): void;
-  /** Adds those of these stored blobs whose files are absent or too short. It reads no content. */
-  probe(digests: Iterable<Digest>): Promise<void>;
+  /**
+   * Adds those of these stored blobs whose files are absent or too short. It reads no content.
+   * With `asksBucket`, it checks the objects of evicted files too, and may throw BucketError.
+   */
+  probe(digests: Iterable<Digest>, options?: { readonly asksBucket?: boolean }): Promise<void>;
   /** The size of a suspect; `undefined` for other blobs. */
   size(digest: Digest): number | undefined;
   /** The suspects in the order of their digests, from the one after `after` on. */

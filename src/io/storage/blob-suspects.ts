@@ -4,7 +4,7 @@ import { BoundedMap, type Digest } from "../../core/base/index.ts";
 import { BlobError, type BlobSuspects, type SizedBlob } from "../ports/index.ts";
 import type { FileBlobErasure } from "./blob-erasure.ts";
 import type { BlobIndex } from "./blob-index.ts";
-import type { BlobLocation, PackedLocation } from "./blob-location.ts";
+import { type BlobLocation, type PackedLocation, packName } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import type { LargeBlobs } from "./large-blobs.ts";
 import { indicatesDamage, largeName } from "./large-files.ts";
@@ -15,6 +15,9 @@ import { headBytes } from "./record-reader.ts";
 const pause = { factor: 100, cheapMs: 20 };
 const pausedMax = 65_536;
 const probesPerYield = 1024;
+
+const fileName = (digest: Digest, location: BlobLocation): string =>
+  location.kind === "large" ? largeName(digest) : packName(location.position.segment);
 
 interface SuspectsDeps {
   readonly index: BlobIndex;
@@ -49,12 +52,17 @@ export class FileBlobSuspects implements BlobSuspects {
     this.onAdded();
   }
 
-  async probe(digests: Iterable<Digest>): Promise<void> {
+  async probe(
+    digests: Iterable<Digest>,
+    { asksBucket = false }: { readonly asksBucket?: boolean } = {},
+  ): Promise<void> {
     const { index, large, packs } = this.#deps;
     const firstOpen = packs.end.segment;
     const segments = new Set<number>();
     let sealed: ReturnType<FileRecordLog["sealed"]> | undefined;
+    const cold = asksBucket ? this.#deps.cold : undefined;
     const isPresent = async (digest: Digest, location: BlobLocation): Promise<boolean> => {
+      if (await cold?.cache.isLost(fileName(digest, location))) return false;
       if (location.kind === "large") return large.files.isPresent(digest, location.size);
       const { segment, offset } = location.position;
       segments.add(segment);

@@ -1,7 +1,7 @@
 import { constants, type Stats } from "node:fs";
 import { mkdir, open, stat, truncate } from "node:fs/promises";
 import { dirname } from "node:path";
-import { BoundedMap } from "../../core/base/index.ts";
+import { BoundedMap, BoundedSet } from "../../core/base/index.ts";
 import { diskSpace, syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError, DiskFullError } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
@@ -48,6 +48,8 @@ export class ColdCache {
   readonly #lastUsedMs = new BoundedMap<string, number>(trackedFilesMax, "oldest");
   /** Ranges that are being restored. Bound: one per range that a read is waiting for. */
   readonly #restoring = new Map<string, Promise<boolean>>();
+  /** Objects that this process has seen in the bucket. */
+  readonly #confirmed = new BoundedSet<string>(trackedFilesMax, "oldest");
   /** Reads that rely on restored bytes. Bound: the reads in progress. */
   readonly #reads = new Set<{ readonly name: string }>();
   /** How many evictions have begun. */
@@ -87,6 +89,17 @@ export class ColdCache {
 
   isUploaded(name: string): boolean {
     return this.#deps.index.sizeOf(name) !== undefined;
+  }
+
+  /** Whether a file is evicted, and the bucket lacks it: an index from a backup lists deleted objects. Throws BucketError. */
+  async isLost(name: string): Promise<boolean> {
+    const size = this.#deps.index.sizeOf(name);
+    if (!size || this.#confirmed.has(name)) return false;
+    const stats = await stat(this.#path(name)).catch(() => undefined);
+    if (stats !== undefined && stats.blocks * 512 >= size) return false;
+    if ((await this.#deps.bucket.get(name, size - 1, size))?.length !== 1) return true;
+    this.#confirmed.add(name);
+    return false;
   }
 
   /** Counts the local bytes of a file that was just uploaded. */
@@ -272,6 +285,7 @@ export class ColdCache {
     if (index.sizeOf(name) !== size || this.#isInUse(name) || isPinned(name)) return;
     if (verdict === "upload") this.#deps.onMismatch(name);
     if (verdict !== "evict") return;
+    this.#confirmed.add(name);
     this.evictions++;
     const path = this.#path(name);
     const done = truncate(path, 0).then(() => truncate(path, size));

@@ -220,6 +220,27 @@ describe("missing content", () => {
     assert.equal(asked, 1);
   });
 
+  test("is not given up during an outage, nor because the source lacks other files", async () => {
+    const large = Array.from({ length: 6 }, () => randomBytes(5_000_000));
+    const [kept = assert.fail()] = large.slice(-1);
+    let rounds = 0;
+    server.removeAllListeners("request").on("request", ({ url }, response) => {
+      if (rounds < 4) response.writeHead(502).end();
+      else if (url?.endsWith(`sha256/${sha256(kept)}`)) response.end(kept);
+      else response.writeHead(404).end();
+    });
+    fetcher.stop();
+    fetcher = new ContentFetcher({
+      blobs,
+      sources: () => [`http://127.0.0.1:${(server.address() as AddressInfo).port}`],
+      isOutage: ({ length }) => length > 0 && ++rounds > 0,
+      log: quiet,
+      onBytes: silent,
+    });
+    const wanted = new Map(large.map((bytes) => [sha256(bytes), bytes.length]));
+    assert.equal(await fetcher.fetchAvailable(wanted, { isFinal: true }), large.length - 1);
+  });
+
   test("is not requested from a private address that a neighbour named", async () => {
     fetcher.stop();
     const neighbours = (): readonly string[] => [

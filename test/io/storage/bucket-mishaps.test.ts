@@ -473,6 +473,17 @@ describe("mishaps with a bucket lose nothing", () => {
     assert.ok(bucket.files.has("packs/00000000.log"));
   });
 
+  test("an upload does not rely on objects that only the index still lists", async () => {
+    const all = await moved();
+    const stored = async (store: FileBlobStore) => {
+      await store.suspects.probe(all, { asksBucket: true });
+      return all.filter((digest) => store.has(digest)).length;
+    };
+    await during(async (store) => assert.equal(await stored(store), all.length));
+    for (const name of bucket.content) bucket.files.delete(name);
+    await during(async (store) => assert.ok((await stored(store)) < all.length - 1));
+  });
+
   test("a full disk while a file comes back", async (t) => {
     const all = await moved();
     const handle = await openFile(work);

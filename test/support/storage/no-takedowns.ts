@@ -4,6 +4,7 @@ import type { TakedownFilter } from "../../../src/app/host/content/index.ts";
 export const noTakedowns: TakedownFilter = {
   isEmpty: true,
   isWithheldAnywhere: () => false,
+  isBarred: () => false,
   isWithheld: () => false,
   isTakenDown: () => false,
   mayBeErased: () => false,

@@ -295,3 +295,23 @@ describe("identity and keys", () => {
     assert.notEqual(ended, 0);
   });
 });
+
+test("a writer with a new disk and keys from an earlier epoch waits for a quorum of others", async (t) => {
+  const net = await startNet({ writers: 4, readers: 0 });
+  t.after(() => net.stop());
+  const [victim, away] = [net.host("w3"), net.host("w2")];
+  await victim.end();
+  await net.must("epoch", "end", "--sign-with", net.testnet.administratorKey);
+  await appendVia(away, "in epoch 1");
+  await away.end();
+  // Nothing on this disk, and no running peer, tells whether it has signed in epoch 1.
+  await rm(dataOf(victim), { recursive: true });
+  await victim.start();
+  const isWaiting = async () => {
+    const status = await victim.tryStatus();
+    return status?.epoch === 1 && /2 of 3 answers/.test(status.note ?? "");
+  };
+  await until(isWaiting, 60_000, "it waits");
+  await away.start();
+  await until(async () => (await victim.status()).isSigning === true, 60_000, "it signs");
+});

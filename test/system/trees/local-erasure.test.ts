@@ -3,6 +3,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
+import { editConfig } from "../../support/hosts/edit-config.ts";
 import { startNet, until } from "../../support/hosts/net.ts";
 import { publishFiles } from "../../support/hosts/repute.ts";
 import { whenThorough } from "../../support/scope.ts";
@@ -72,4 +73,17 @@ test("a clock that jumps ahead does not hasten an erasure", async (t) => {
   await net.agree(1);
   await local("lift", digest);
   assert.equal(await (await fetch(`${writer.http}/t/f`)).text(), "build");
+});
+
+test("a host that ignores notices does not count an erased file as lost", async (t) => {
+  const net = await startNet({ writers: 1, readers: 1 });
+  t.after(() => net.stop());
+  const reader = net.host("r0");
+  await reader.end();
+  await editConfig(reader.host.home, { takedowns: { notices: "ignore" } });
+  await publishFiles(net, "t", { f: "build" });
+  await net.must("takedown", "t/f", "--reason", "test");
+  await reader.start();
+  await net.agree(2);
+  assert.equal((await net.run("fsck", "--home", reader.host.home)).code, 0);
 });

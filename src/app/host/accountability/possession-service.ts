@@ -115,7 +115,7 @@ export class PossessionService {
     const [tree = "", ...segments] = names.value;
     const file = { tree, path: segments.join("/"), digest: content };
     if (!retainer.mirroredTrees.served.has(tree, file.path)) return false;
-    if (retainer.takedowns.isWithheld(file)) return false;
+    if (retainer.takedowns.isBarred(file)) return false;
     const entry = archive.entry(record, tree, segments);
     return entry?.kind === "file" && entry.digest === content;
   }

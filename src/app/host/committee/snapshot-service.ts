@@ -342,7 +342,8 @@ export class SnapshotService implements Service {
       lacksHistory &&= !(await this.#fetchHistory());
       const { directories } = await content.fetchRetained(this.#stop.signal);
       if (this.#isStopped || fetcher.isStopped) return;
-      store.state.write([[stateKeys.firstHeight, undefined]]);
+      if (directories !== "none-responded" || this.#deps.writer !== undefined)
+        store.state.write([[stateKeys.firstHeight, undefined]]);
       store.past.isBackfillPaused = lacksHistory;
       if (!lacksHistory && ["complete", "all-responded"].includes(directories))
         return log.info({ height: start.height }, "everything that is kept of the past is here");

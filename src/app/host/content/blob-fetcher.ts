@@ -15,7 +15,6 @@ import { BulkContent } from "./bulk-content.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import {
   type BlobFetchOptions,
-  type BlobNeed,
   checkSize,
   dropUnneeded,
   failedRoundsMax,
@@ -40,10 +39,18 @@ const isLowProgress = (before: number, after: number): boolean =>
   before - after < lowProgress.share * before;
 const retryMs = { firstMs: 200, maxMs: 5000 };
 
+interface Round {
+  /** Consecutive rounds without progress before this one. */
+  readonly failedRounds: number;
+  readonly budget: SlowSourceBudget | undefined;
+  readonly failsFast: boolean;
+}
+
 /** Fetches blobs by digest from any source. It stores only bytes that match their digest. */
 export class BlobFetcher {
   readonly #blobs: BlobStore;
   readonly #sources: () => readonly string[];
+  readonly #isOutage: FetcherDeps["isOutage"];
   readonly #log: Log;
   readonly #bandwidth: Bandwidth | undefined;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
@@ -57,6 +64,7 @@ export class BlobFetcher {
     setMaxListeners(0, this.#stop.signal);
     this.#blobs = options.blobs;
     this.#sources = options.sources;
+    this.#isOutage = options.isOutage;
     this.#log = options.log;
     this.#bandwidth = options.bandwidth;
     this.#transfers = new SourceTransfers(options, this.#stop.signal);
@@ -112,6 +120,7 @@ export class BlobFetcher {
       isWanted = () => true,
       isOptional = false,
       isSwarmOnly = false,
+      failsFast = false,
     }: BlobFetchOptions,
   ): Promise<void> {
     let failedRounds = 0;
@@ -128,7 +137,7 @@ export class BlobFetcher {
       isNeeded: (digest) => isNeeded(digest, "best-effort"),
       onOverdue: () => this.#transfers.large.abortTransfersOf(changes),
     });
-    const shared = { bases, changes, limit };
+    const shared = { bases, changes, limit, isNeeded };
     let missing = await this.#missing(wanted);
     if (update !== undefined && missing.size > 0) {
       await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
@@ -138,7 +147,6 @@ export class BlobFetcher {
       await this.#transfers.fetchFromSwarm(update, {
         ...shared,
         missing,
-        isNeeded,
         isWanted,
         isOptional,
         mayBeDropped,
@@ -147,13 +155,11 @@ export class BlobFetcher {
     while (missing.size > 0 && !isSwarmOnly && !this.isStopped && isWanted()) {
       const before = missing.size;
       const sources = this.#order(hint, lowProgressRounds);
-      failedRounds = await this.#runRound(
-        { ...shared, missing },
-        sources,
-        isNeeded,
+      failedRounds = await this.#runRound({ ...shared, missing }, sources, {
         failedRounds,
         budget,
-      );
+        failsFast,
+      });
       lowProgressRounds = isLowProgress(before, missing.size) ? lowProgressRounds + 1 : 0;
       if (failedRounds === 0) backoff.reset();
       if (missing.size === 0) return;
@@ -167,20 +173,17 @@ export class BlobFetcher {
   async #runRound(
     shared: Attempts,
     sources: readonly string[],
-    isNeeded: BlobNeed,
-    failedRounds: number,
-    budget: SlowSourceBudget | undefined,
+    { failedRounds, budget, failsFast }: Round,
   ): Promise<number> {
-    const { missing } = shared;
-    await runInSlices(
-      dropUnneeded(missing, isNeeded, failedRounds < failedRoundsMax ? "best-effort" : "required"),
-    );
+    const { missing, isNeeded } = shared;
+    await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
     const before = missing.size;
     const attempts = failedRounds < failedRoundsMax ? shared : { ...shared, bases: noBases };
     const coversAllSources = this.#sources().every((source) => sources.includes(source));
     const { unresponsive, failed } = await this.#fetchWithShortTimeout(sources, attempts);
-    if (coversAllSources && this.#transfers.fruitless.excuses(failed, this.#sources()))
-      await this.#tryOnceMore(failed, shared, isNeeded);
+    const mayGiveUp = coversAllSources && (failsFast || this.#isOutage?.(failed, sources) !== true);
+    if (mayGiveUp && this.#transfers.fruitless.excuses(failed, this.#sources()))
+      await this.#tryOnceMore(failed, shared);
     // Slow sources get the long timeout only when no other source is left.
     const isLastResort = coversAllSources && isLowProgress(before, missing.size);
     const slow = isLastResort ? unresponsive : [];
@@ -188,22 +191,24 @@ export class BlobFetcher {
     const ranToEnd = await this.#fetchFromSlowSources(slow, attempts, budget);
     if (missing.size < before) return 0;
     if (!ranToEnd) return failedRounds;
-    if (!coversAllSources) return failedRounds + 1;
-    // No source has the rest, so give up the blobs that are needed only if available.
-    if (failed.length === 0) await runInSlices(dropUnneeded(missing, isNeeded, "required"));
-    const hasWaited =
-      failedRounds + 1 === failedRoundsMax || performance.now() - startedMs >= defaultTimeoutMs;
-    if (hasWaited) this.#transfers.fruitless.add(failed);
+    if (mayGiveUp) await this.#giveUpIfDue(shared, { failed, rounds: failedRounds + 1, startedMs });
     return failedRounds + 1;
   }
 
-  /** Gives up best-effort content, unless one of these sources has recovered during its backoff and supplies a blob. */
-  async #tryOnceMore(
-    sources: readonly string[],
-    attempts: Attempts,
-    isNeeded: BlobNeed,
+  /** No source that responds has the rest. Gives up best-effort content once those that failed have had their time. */
+  async #giveUpIfDue(
+    { missing, isNeeded }: Attempts,
+    { failed, rounds, startedMs }: { failed: readonly string[]; rounds: number; startedMs: number },
   ): Promise<void> {
-    const { missing } = attempts;
+    if (failed.length === 0 || rounds >= failedRoundsMax)
+      await runInSlices(dropUnneeded(missing, isNeeded, "required"));
+    if (rounds === failedRoundsMax || performance.now() - startedMs >= defaultTimeoutMs)
+      this.#transfers.fruitless.add(failed);
+  }
+
+  /** Gives up best-effort content, unless one of these sources has recovered during its backoff and supplies a blob. */
+  async #tryOnceMore(sources: readonly string[], attempts: Attempts): Promise<void> {
+    const { missing, isNeeded } = attempts;
     const before = missing.size;
     const required = new Map(missing);
     await runInSlices(dropUnneeded(required, isNeeded, "required"));

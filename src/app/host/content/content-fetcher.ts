@@ -278,14 +278,20 @@ export class ContentFetcher {
     throw error;
   }
 
-  /** Fetches those blobs that some source has, also if a size is wrong. Returns how many are still missing. */
-  async fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> {
+  /**
+   * Fetches those blobs that some source has, also if a size is wrong. Returns how many are still missing. A caller
+   * that will not ask again passes `isFinal`, to wait for the end of an outage.
+   */
+  async fetchAvailable(
+    wanted: ReadonlyMap<Digest, number>,
+    { isFinal = false }: { readonly isFinal?: boolean } = {},
+  ): Promise<number> {
     const missing = (): readonly (readonly [Digest, number])[] =>
       [...wanted].filter(([digest]) => !this.#blobs.has(digest));
     for (let isDone = false; !isDone; )
       isDone =
         (await this.#fetcher
-          .fetch(missing(), { isNeeded: bestEffort })
+          .fetch(missing(), { isNeeded: bestEffort, failsFast: !isFinal })
           .then(always, ignoreWrongSize)) ?? false;
     return missing().length;
   }

@@ -59,6 +59,8 @@ export interface BlobFetchOptions {
   readonly isOptional?: boolean;
   /** If true, what the swarm does not supply stays missing. */
   readonly isSwarmOnly?: boolean;
+  /** If true, `best-effort` blobs are given up even during an outage. The caller must try again, or report them. */
+  readonly failsFast?: boolean;
   readonly bases?: Bases;
   readonly isNeeded?: BlobNeed | undefined;
 }

@@ -22,6 +22,7 @@ export interface Attempts {
   readonly bases: Bases;
   readonly changes: Digest | undefined;
   readonly limit: AttemptLimit;
+  readonly isNeeded: BlobNeed;
 }
 
 /** What to fetch from a source. */
@@ -36,6 +37,8 @@ const concurrentLargeBlobs = 2;
 export interface FetcherDeps {
   readonly blobs: BlobStore;
   readonly sources: () => readonly string[];
+  /** Whether the failure of these sources is more than the network tolerates, so that it proves no absence. */
+  readonly isOutage?: (failed: readonly string[], asked: readonly string[]) => boolean;
   readonly intake?: Pick<BlobStore, "putLarge">;
   readonly log: Log;
   /** Limits the rate of all downloads together. */
@@ -83,14 +86,13 @@ export class SourceTransfers {
   async fetchFromSwarm(
     { changes, pieces }: NonNullable<BlobFetchOptions["update"]>,
     options: Attempts & {
-      readonly isNeeded: BlobNeed;
       readonly isWanted: () => boolean;
       readonly isOptional: boolean;
       readonly mayBeDropped: () => Promise<boolean>;
     },
   ): Promise<void> {
-    const { isNeeded, isWanted, isOptional, mayBeDropped, ...attempts } = options;
-    const { missing, bases, limit } = attempts;
+    const { isWanted, isOptional, mayBeDropped, ...attempts } = options;
+    const { missing, bases, limit, isNeeded } = attempts;
     const deltaAttempts = new Map<Digest, Promise<void>>();
     // A source that has failed is used again only when the others offer little, so dropping it again would not help.
     const failed = new Set<string>();
@@ -162,7 +164,7 @@ export class SourceTransfers {
    * rest.
    */
   async #fetchFrom(source: string, request: SourceFetch): Promise<boolean> {
-    const { missing, bases, changes, limit: _, ...timeouts } = request;
+    const { missing, bases, changes, limit: _, isNeeded, ...timeouts } = request;
     const before = missing.size;
     try {
       await this.bulk.fetch(source, this.#bulkDigests(request), { missing, ...timeouts });
@@ -176,7 +178,10 @@ export class SourceTransfers {
           ...timeouts,
           onBytes,
         });
-        await this.large.fetch(source, blob, timeouts);
+        await this.large.fetch(source, blob, timeouts).catch((error: unknown) => {
+          // A source that has dropped one old file may still have the others.
+          if (!isAbsentAtSource(error) || isNeeded(digest, "required")) throw error;
+        });
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
       this.ranking.record(source, "ok");

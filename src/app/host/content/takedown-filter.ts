@@ -11,6 +11,8 @@ export interface TakedownFilter {
   isWithheld(file: PublishedFile): boolean;
   /** Whether a notice in force covers a file, even if this host does not follow it. */
   isTakenDown(file: PublishedFile): boolean;
+  /** Whether either of those holds. This host then neither accepts the file, nor votes for it, nor counts it as lost. */
+  isBarred(file: PublishedFile): boolean;
   /** Whether a file is or was taken down. Every copy may be gone then, so nothing waits for it or counts it as lost. */
   mayBeErased(file: PublishedFile): boolean;
 }

@@ -20,7 +20,7 @@ export interface CheckedData extends Omit<CheckedSnapshots, "state"> {
   readonly state: StateStore;
   readonly blobs: BlobStore;
   readonly holding: MirroredSet;
-  readonly takedowns: Pick<TakedownFilter, "isWithheld">;
+  readonly takedowns: Pick<TakedownFilter, "isBarred">;
   /** Fetches content, given as sizes by digest, as far as other hosts have it. Without it, nothing is repaired. */
   readonly fetch: ((wanted: ReadonlyMap<Digest, number>) => Promise<unknown>) | undefined;
   /** Called with the number of files checked so far. */
@@ -167,7 +167,7 @@ class DataCheck {
     const { blobs, signal, onFiles, takedowns } = this.#data;
     const batch = this.#batch.filter(
       ({ names, digest }) =>
-        blobs.has(digest) || !takedowns.isWithheld(fileAt(names.join("/"), digest)),
+        blobs.has(digest) || !takedowns.isBarred(fileAt(names.join("/"), digest)),
     );
     this.#batch = [];
     const distinct = new Map(batch.map((file) => [file.digest, file]));

@@ -63,7 +63,7 @@ async function respond(
       snapshots: store.snapshots,
       fetchPiece: shouldRepair ? pieceFetcher(current().sources) : undefined,
       holding,
-      takedowns: { isWithheld: (file) => current().takedowns.isWithheld(file) },
+      takedowns: { isBarred: (file) => current().takedowns.isBarred(file) },
       // A fetch ends with its epoch, and a host that stops closes this server first.
       fetch: shouldRepair
         ? (wanted) => Promise.race([current().fetcher.fetchAvailable(wanted), closed])

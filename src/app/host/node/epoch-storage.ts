@@ -96,6 +96,13 @@ export function openEpochStorage(
       : [];
   const writers = (): readonly string[] =>
     [...new Set([...options.sources, ...former()])].filter(isTrusted);
+  const { writers: members, faults } = options.newest;
+  const others = members.filter(({ nodeKey }) => nodeKey !== host.nodeKey.publicKey);
+  const isOutage = (failed: readonly string[], asked: readonly string[]): boolean =>
+    // A reader need not reach the writers.
+    config.role === "writer"
+      ? others.filter(({ http }) => failed.includes(http)).length > faults.f + faults.c
+      : failed.length === asked.length;
   const intake = new LargeIntake(store.blobs, () => neighbours.followerSlots.taken > 0);
   const onBytes = (peer: string, bytes: number): void =>
     metrics.syncBytes.inc({ peer: metrics.sources.labelFor(peer) }, bytes);
@@ -104,6 +111,7 @@ export function openEpochStorage(
   const fetcher = new ContentFetcher({
     blobs: store.blobs,
     intake,
+    isOutage,
     sources: writers,
     log,
     bandwidth,
@@ -141,7 +149,7 @@ export function openEpochStorage(
     decryptedContent: (update) => decryptor.whenDecrypted(update),
     settings: config,
     sources: writers,
-    isSoleWriter: config.role === "writer" && options.newest.writers.length === 1,
+    isSoleWriter: others.length === 0,
     store,
     archive,
     fetcher,

@@ -23,7 +23,7 @@ import {
 } from "./host-context.ts";
 import type { HostPorts } from "./host-ports.ts";
 import type { GatewayContext } from "./http.ts";
-import { refuseLostData } from "./lost-data.ts";
+import { isReplacedDisk, refuseLostData } from "./lost-data.ts";
 import {
   type EpochContext,
   type EpochHost,
@@ -63,6 +63,16 @@ async function mayEnter(
   return false;
 }
 
+/** Whether this host may have signed with another disk in an epoch that its data are about to enter. */
+async function mayHaveSigned({ home }: HostContext, network: Network): Promise<boolean> {
+  if (network.epoch === 0) return false;
+  if (await hasEntered(home.keysDirectory, network)) return true;
+  // Crash recovery needs a quorum of other writers. A mere doubt must not halt a committee that may lack one.
+  const canRecover =
+    network.writers.length > network.quorum && network.parent?.at.refounded === undefined;
+  return canRecover && isReplacedDisk(home.dataDirectory);
+}
+
 /** Opens and recovers the store. `mayRepair`: the host is starting, and has not discarded a diverged state yet. */
 async function recoverEpoch(
   host: HostContext,
@@ -72,17 +82,14 @@ async function recoverEpoch(
   const { store, isGuardIntact, position } = await openEpochStore(host, transition);
   const { network } = position;
   const contested = readContest(store.state)?.signers;
-  const { keysDirectory, genesisFile } = host.home;
+  const { genesisFile } = host.home;
   // While a refounding is contested, two networks claim one name, and this host signs for neither.
   const maySign = contested === undefined && (await mayEnter(host, position));
   const self = maySign ? position.self : undefined;
   const storedEpoch = readGroupEpoch(store.state);
   const isNewEpoch = storedEpoch === undefined || !isSameGroupEpoch(storedEpoch, network);
   const hasSignedElsewhere =
-    self !== undefined &&
-    network.epoch > 0 &&
-    isNewEpoch &&
-    (await hasEntered(keysDirectory, network));
+    self !== undefined && isNewEpoch && (await mayHaveSigned(host, network));
   const isAway = self !== position.self;
   const options = { isGuardIntact, self, genesisFile, hasSignedElsewhere, isAway };
   const recovery = await store.recover(network, options);

@@ -22,6 +22,6 @@ export async function withheldPath(
   takedowns: TakedownFilter,
 ): Promise<string | undefined> {
   if (takedowns.isEmpty) return undefined;
-  const file = await runInSlices(findFile(list, (one) => takedowns.isWithheld(one)));
+  const file = await runInSlices(findFile(list, (one) => takedowns.isBarred(one)));
   return file && `${file.tree}/${file.path}`;
 }

@@ -130,7 +130,7 @@ export class HeldUpdates {
       if (isOver()) return;
       const before = content.fileLookup(state().trees);
       const need: Need = (file) =>
-        file.tree === record.tree && !this.#deps.takedowns.isWithheld(file);
+        file.tree === record.tree && !this.#deps.takedowns.isBarred(file);
       const hints = { hint, before, need, isWanted: () => !isOver() };
       // An update with a wrong size can never be complete.
       const changes = await fetcher.ensure(record.changes, hints).catch(ignoreWrongSize);

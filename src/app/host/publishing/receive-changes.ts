@@ -102,9 +102,7 @@ export async function takedownRefusal(
   takedowns: TakedownFilter,
 ): Promise<Result<never> | undefined> {
   if (takedowns.isEmpty) return undefined;
-  const file = await runInSlices(
-    findFile(list, (one) => takedowns.isWithheld(one) || takedowns.isTakenDown(one)),
-  );
+  const file = await runInSlices(findFile(list, (one) => takedowns.isBarred(one)));
   if (file === undefined) return undefined;
   const cause = takedowns.isTakenDown(file) ? "a notice" : "the operator of this writer";
   return fail(

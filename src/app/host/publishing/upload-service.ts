@@ -331,7 +331,7 @@ export class UploadService {
   async #learnBlobs(upload: OpenUpload, blobs: OpenUpload["blobs"]): Promise<void> {
     upload.blobs = blobs;
     try {
-      if (blobs !== undefined) await this.#blobs.suspects.probe(blobs.keys());
+      if (blobs !== undefined) await this.#blobs.suspects.probe(blobs.keys(), { asksBucket: true });
     } catch (error) {
       upload.blobs = undefined;
       throw error;

@@ -31,12 +31,12 @@ export async function backfillChangeLists(deps: BackfillDeps, size: number): Pro
     const list = changeListAt(archive, index);
     if (list === undefined || !isFetched(list, deps)) continue;
     if (!fitsBatch(missing, list)) {
-      await fetcher.fetchAvailable(missing);
+      await fetcher.fetchAvailable(missing, { isFinal: true });
       missing = new Map();
     }
     missing.set(list.digest, list.bytes);
   }
-  await fetcher.fetchAvailable(missing);
+  await fetcher.fetchAvailable(missing, { isFinal: true });
 }
 
 /** A blob that the store refuses would fail its whole batch. A list that execution has applied is never refused. */

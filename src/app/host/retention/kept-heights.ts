@@ -32,7 +32,7 @@ export async function isHeightWhole(
     );
     const { takedowns } = retainer;
     isWhole &&=
-      isProbed && files.every((file) => blobs.has(file.digest) || takedowns.isWithheld(file));
+      isProbed && files.every((file) => blobs.has(file.digest) || takedowns.isBarred(file));
   };
   const options = { holding: retainer.holding, isStopped: () => !isWhole || isStopped() };
   await new HeightWalker(archive.nodes, options).walk(archive.height(height)?.trees, (item) => {

@@ -30,7 +30,7 @@ export async function fetchContentOfHeights(
   const { archive, blobs, fetcher, holding } = deps;
   const walker = new HeightWalker(archive.nodes, { holding, isStopped: () => fetcher.isStopped });
   const missing = new MissingContent(blobs, deps.takedowns, (wanted) =>
-    fetcher.fetchAvailable(wanted),
+    fetcher.fetchAvailable(wanted, { isFinal: true }),
   );
   missing.copies = fetcher.copies;
   const walk = (height: number): Promise<void> =>

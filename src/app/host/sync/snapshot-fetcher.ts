@@ -12,6 +12,8 @@ import { type EpochSnapshot, readPieceList, type SnapshotFiles } from "../store/
 const concurrentPieces = 6;
 /** The transfer is abandoned after this long without a new piece, milliseconds. */
 const noProgressMs = 30_000;
+/** The time for one piece. It doubles whenever it ends a request during which no piece arrived: the link may be slow. */
+const pieceDeadline = { firstMs: 10_000, maxMs: 160_000 };
 const offerTimeoutMs = 4000;
 
 /** Progress of a transfer: `pieces` have arrived, out of `total`. */
@@ -54,6 +56,7 @@ export class SnapshotFetcher {
   readonly #ranking = new SourceRanking(snapshotPolicy);
   /** When the last piece arrived or was found on the disk. */
   #lastProgressMs = 0;
+  #deadlineMs = pieceDeadline.firstMs;
   progress: TransferProgress = { pieces: 0, total: 0 };
 
   constructor(
@@ -118,13 +121,17 @@ export class SnapshotFetcher {
     server: string,
     { digest, bytes }: SnapshotRef,
   ): Promise<Uint8Array | undefined> {
-    const options = { timeoutMs: 5000, signal: this.#signal };
+    const [startedMs, deadlineMs] = [performance.now(), this.#deadlineMs];
+    const options = { timeoutMs: 5000, deadlineMs, signal: this.#signal };
     const response = await call(server, snapshotPieceEndpoint, { digest, bytes }, options).catch(
       () => undefined,
     );
     if (response === undefined) this.#ranking.record(server, "failed");
     else if (sha256(response) === digest) return response;
     else this.#ranking.record(server, "invalid");
+    const isOverdue = performance.now() - startedMs > 0.9 * deadlineMs;
+    if (isOverdue && this.#lastProgressMs <= startedMs && deadlineMs < pieceDeadline.maxMs)
+      [this.#deadlineMs, this.#lastProgressMs] = [2 * deadlineMs, performance.now()];
     return undefined;
   }
 }

@@ -112,6 +112,10 @@ export class WithheldContent implements TakedownFilter, ServedTakedowns {
     return this.notices(file.digest).some((one) => isInForce(one) && noticeCovers(one, file));
   }
 
+  isBarred(file: PublishedFile): boolean {
+    return this.isWithheld(file) || this.isTakenDown(file);
+  }
+
   mayBeErased(file: PublishedFile): boolean {
     if (this.choices.local.has(file.digest) || this.choices.lifted.has(file.digest)) return true;
     return this.notices(file.digest).some((notice) => noticeCovers(notice, file));
