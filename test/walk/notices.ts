@@ -39,3 +39,8 @@ export function completeTrees(model: Model): readonly string[] {
     );
   return trees.filter((tree) => !mayLack(tree));
 }
+
+/** Whether hosts may lack content that they erased before its notice was lifted. */
+export function mayHaveErased({ mayCollect, notices }: Model): boolean {
+  return mayCollect && notices.some(({ isLifted }) => isLifted);
+}

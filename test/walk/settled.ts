@@ -7,7 +7,7 @@ import type { EpochReport } from "../../src/app/shared/api/index.ts";
 import { lineageOf, type Network } from "../../src/core/committee/index.ts";
 import { until } from "../support/until.ts";
 import { isShareLie, type Model } from "./model.ts";
-import { wasTakenDown } from "./notices.ts";
+import { mayHaveErased, wasTakenDown } from "./notices.ts";
 import { mustWait } from "./rights.ts";
 import type { WalkHost, World } from "./world.ts";
 
@@ -59,7 +59,10 @@ function possibleProblems({ model, observer }: World): readonly string[] {
     ({ tree, files }) =>
       model.liars.size > 0 || [...files.values()].some((text) => wasTakenDown(model, tree, text)),
   );
+  // `assertIntact` checks that they have lost nothing else.
+  const mayHaveLost = mayHaveErased(model) ? model.writers : [];
   return [
+    ...mayHaveLost.map((name) => `${name} has lost content`),
     ...mayLackContent.map(({ tree }) => `an update of ${tree} needs content`),
     ...delayed.map(([id]) => releaseProblem(id)),
     ...[...model.embargoes]

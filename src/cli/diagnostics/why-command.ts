@@ -139,9 +139,10 @@ async function explainEmbargoes(
   );
   const problems = await embargoProblems(encrypted, trust, servers);
   return encrypted.map((row) => {
-    const until = row.mayAppear
-      ? `until ${new Date(row.untilMs).toISOString()}, and until ${row.needs} writers have revealed their shares`
-      : "until its publisher may write the tree again";
+    const until =
+      row.mayAppear && !row.missingApprovals
+        ? `until ${new Date(row.untilMs).toISOString()}, and until ${row.needs} writers have revealed their shares`
+        : "until its publisher may write the tree again, with the approvals that it has";
     const stuck = problems.filter(({ id, isStuck }) => id === row.id && isStuck);
     const reasons = stuck.map(({ why, next }) => ({
       why: `it is stuck: ${why}`,

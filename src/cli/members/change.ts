@@ -344,7 +344,11 @@ async function followUp(
 async function awaitNextEpoch(epoch: number, options: CommonOptions): Promise<void> {
   for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pollMs)) {
     const { network } = await loadNewestTrust(options);
-    if (network.epoch > epoch) return printStderr(`epoch ${network.epoch} has begun`);
+    if (network.epoch <= epoch) continue;
+    // New writers enter it a moment later. This machine may be unable to reach them, so the wait is short.
+    const untilMs = Date.now() + resubmitMs;
+    while (!(await isQuorumInEpoch(network)) && Date.now() < untilMs) await sleep(pollMs);
+    return printStderr(`epoch ${network.epoch} has begun`);
   }
   printStderr(`epoch ${epoch} is still ending; see: smalti epoch show`);
 }

@@ -90,19 +90,26 @@ async function liftOrWithdraw(
   const { trust, client } = await openClient(options);
   const head = await client.newestHead();
   const writers = selectServers(options, trust);
-  const { id, phase, mayAppear, untilMs } = findByIdPrefix(
-    await listEmbargoes(trust, writers),
-    text,
-    {
-      idOf: (row) => row.id,
-      what: "embargo",
-      next: "see: smalti embargo ls",
-    },
-  );
+  const {
+    id,
+    phase,
+    mayAppear,
+    missingApprovals = 0,
+    untilMs,
+  } = findByIdPrefix(await listEmbargoes(trust, writers), text, {
+    idOf: (row) => row.id,
+    what: "embargo",
+    next: "see: smalti embargo ls",
+  });
   if (action === "lift" && !mayAppear)
     throw new CodedError(
       "NOT_PERMITTED",
       "the publisher of this release may no longer write its tree, so it stays encrypted; withdraw it, or have an administrator grant the right again",
+    );
+  if (action === "lift" && missingApprovals > 0)
+    throw new CodedError(
+      "NOT_PERMITTED",
+      "this release lacks approvals under the current grant, so it stays encrypted; withdraw it, or have an administrator restore the grant",
     );
   const { signer } = await loadRoleKey(options, "publisher");
   // The servers' list is not verified, so take the tree to sign for from the receipt.

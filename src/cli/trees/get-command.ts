@@ -7,7 +7,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { bytesText } from "../../core/base/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { pc } from "../lib/colours.ts";
-import { homeDirectory } from "../lib/context.ts";
+import { homeDirectory, stateDirectory } from "../lib/context.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { printJsonStream, printLine, printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
@@ -63,6 +63,7 @@ async function get(argument: string, to: string | undefined, flags: GetFlags): P
       ...flags,
       to,
       cacheDirectory: resolve(homeDirectory(flags), "cache", "copies"),
+      stateDirectory: stateDirectory(flags),
       check: checkOf(flags),
       onProgress: (done, total) => bar.update(done, total),
       onWarning: printStderr,

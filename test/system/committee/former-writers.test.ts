@@ -18,6 +18,7 @@ import {
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishFiles } from "../../support/hosts/repute.ts";
+import { startFileServer } from "../../support/http/static-servers.ts";
 
 describe("a replaced founder that continues from its backup", () => {
   let net: Net;
@@ -68,6 +69,25 @@ describe("a replaced founder that continues from its backup", () => {
 
   test("is not needed by a client that has run since before", async () => {
     assert.equal((await running.newestHead()).height, (await current.status()).height);
+  });
+
+  test("does not keep a first download from the writer that a stale mirror names", async (t) => {
+    await net.must("export", at("www"), "--from", current.http, "--state", at("export"));
+    const mirror = await startFileServer("python3", at("www"), net.directory);
+    t.after(() => mirror.stop());
+    await net.must("cp", "t", "later", "--from", current.http);
+    const link = `${mirror.url}/later#smalti=${(await newTrust()).network.group}`;
+    await assert.rejects(download(link, { dryRun: true } as never), { code: "USAGE" });
+    await assert.rejects(download(link, { maxAgeS: NaN }), { code: "USAGE" });
+    const onWarning = t.mock.fn((_: string) => undefined);
+    await download(link, {
+      to: at("later"),
+      stateDirectory: at("later/.state"),
+      delete: true,
+      onWarning,
+    });
+    assert.equal(readFileSync(at("later/f"), "utf8"), "first");
+    assert.match(`${onWarning.mock.calls[0]?.arguments}`, /allows a rollback/);
   });
 
   test("has no newest state for a page that knows the next epoch", async () => {

@@ -91,7 +91,7 @@ async function lift(world: World): Promise<void> {
     () => false,
     (error: unknown) => {
       if (mayPublishAlone(model, release.publisher, release.tree)) throw error;
-      assert.match(String(error), /may no longer write its tree.*NOT_PERMITTED/s);
+      assert.match(String(error), /it stays encrypted.*NOT_PERMITTED/s);
       return true;
     },
   );

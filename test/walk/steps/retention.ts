@@ -10,7 +10,7 @@ import { largePath } from "../../support/storage/large-files.ts";
 import { assertIntact } from "../intact.ts";
 import { assertErased } from "../invariants.ts";
 import { anyWriter, isCalm, type Model, mayLackPast, type TreeFile } from "../model.ts";
-import { readableFiles, wasTakenDown } from "../notices.ts";
+import { mayHaveErased, readableFiles, wasTakenDown } from "../notices.ts";
 import type { Operation } from "../operation.ts";
 import { digestOf } from "../pool.ts";
 import { publishFile, reachesAllHosts } from "../publishing.ts";
@@ -189,6 +189,7 @@ export const retention = {
     run: async (world, random) => {
       const host = world.host(anyWriter(world.model, random));
       if (world.model.inBucket.has(host.name) || mayLackPast(world.model, host.name)) return;
+      if (mayHaveErased(world.model)) return;
       const tree = world.pool.tree("retention");
       const text = "".padEnd(200_000, `${random.next()} `);
       await publishFile(world, { tree, text });

@@ -3,8 +3,8 @@ import { EventEmitter, once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { type PlannedChange, publishStream } from "../../../src/app/client/publish/index.ts";
-import { EpochTrust } from "../../../src/app/client/verify/index.ts";
 import { limits, type Prng } from "../../../src/core/base/index.ts";
+import { assertIntact } from "../intact.ts";
 import { anyWriter, isCalm, type Model, type Publisher } from "../model.ts";
 import type { Operation } from "../operation.ts";
 import { digestOf } from "../pool.ts";
@@ -39,7 +39,7 @@ async function publishInParts(
   world.typed.push(`# ${[...files.keys()].join(", ")} go to the tree ${tree} in parts`);
   world.model.unfinishedStages++;
   await publishStream({
-    trust: new EpochTrust(world.net.trust),
+    trust: world.net.trust,
     writers: world.writers,
     signer: publisher.signer,
     tree,
@@ -134,7 +134,7 @@ async function rollBack(world: World, random: Prng): Promise<void> {
   connect?.();
   await sleep(20_000);
   // A request for the file would make the reader fetch it.
-  await world.run(["fsck", "--home", world.host("r0").home]);
+  await assertIntact(world, world.host("r0"));
 }
 
 const betweenParts = (...events: readonly Operation["run"][]): Operation => ({

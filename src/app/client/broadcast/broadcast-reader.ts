@@ -5,7 +5,8 @@ import type { Trust } from "../../../core/proof/index.ts";
 import { BroadcastSubscriber, type DeliveredMessages } from "../../../core/replica/index.ts";
 import { hasLocalCode, linkedAbort } from "../../shared/http/index.ts";
 import {
-  EpochTrust,
+  asEpochTrust,
+  type EpochTrust,
   ForkError,
   type Lie,
   NoHonestServerError,
@@ -77,7 +78,7 @@ export class BroadcastReader {
    */
   constructor({ trust, servers, from = 0, onLie }: ReaderOptions) {
     if (servers.length === 0) throw new CodedError("NO_SERVER", "no servers were given");
-    this.#trust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
+    this.#trust = asEpochTrust(trust);
     this.#pool = new ServerPool({ servers, ...(onLie === undefined ? {} : { onLie }) });
     this.#source = new BatchSource(this.#pool, this.#trust);
     this.#skips = new ReaderSkips(this.#pool, this.#trust);

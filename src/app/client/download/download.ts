@@ -9,7 +9,7 @@ import {
   updateCopy,
 } from "../copy/index.ts";
 import { type LinkOptions, openLinkView } from "../links/index.ts";
-import { checkedOptions, refuseExcludedFile } from "../local/index.ts";
+import { checkedOptions, isWithin, refuseExcludedFile } from "../local/index.ts";
 import type { MirrorClient } from "../verify/index.ts";
 import { openView, type VerifiedView, type ViewOptions } from "../view/index.ts";
 import { chooseDestination, type LocalPlace, refuseFormerFile } from "./choose-destination.ts";
@@ -38,6 +38,8 @@ export async function download(
   options: DownloadOptions = {},
 ): Promise<DownloadResult> {
   options.signal?.throwIfAborted();
+  if ("dryRun" in options && options.dryRun)
+    throw new ConfigError("USAGE", "download has no dry run; leave out delete to keep local files");
   const view = await openSource(source, options);
   return downloadView(view, checkedOptions(options)).catch((error: unknown) => {
     options.signal?.throwIfAborted();
@@ -58,13 +60,18 @@ async function openSource(source: DownloadSource, options: DownloadOptions): Pro
 /** Like {@link download}, for a target that is open. */
 export async function downloadView(
   view: VerifiedView,
-  options: Omit<DownloadOptions, keyof (ViewOptions & LinkOptions)>,
+  options: Omit<DownloadOptions, keyof ViewOptions | "maxAgeS" | "logWitnesses">,
 ): Promise<DownloadResult> {
   const { client, target } = view;
   if (view.tree === "")
     throw new ConfigError("USAGE", "name a tree to download; smalti ls lists the trees");
   const entry = await view.open();
   const place = chooseDestination(view, entry, options.to);
+  const { stateDirectory: state } = options;
+  if (entry.kind === "directory" && options.delete && state && isWithin(state, place.directory))
+    options.onWarning?.(
+      `warning: ${state} is inside the copy, and deleting it allows a rollback; keep the state elsewhere, or exclude it`,
+    );
   if (entry.kind === "directory" && basename(place.directory) !== view.name)
     await refuseFormerFile(view, place.directory, { ...options, root: entry.root });
   const result =

@@ -64,14 +64,16 @@ export async function openLinkView(
     );
   const mount = await findMirror(link);
   const { mirror, network } = mount;
-  const trust = { network, verifier: new Ed25519Verifier() };
+  const genesis = { network, verifier: new Ed25519Verifier() };
+  const trust =
+    stateDirectory === undefined
+      ? new EpochTrust(genesis)
+      : await EpochTrust.restore(genesis, new HopFile(stateDirectory, network.group));
   const client = new MirrorClient({
     ...freshness,
-    trust:
-      stateDirectory === undefined
-        ? trust
-        : await EpochTrust.restore(trust, new HopFile(stateDirectory, network.group)),
-    servers: serversFor(mirror, network),
+    trust,
+    servers: serversFor(mirror, trust.network),
+    moreServers: () => serversFor(mirror, trust.network),
     ...(stateDirectory === undefined ? {} : { marks: new MarkFile(stateDirectory, network.group) }),
   });
   return {

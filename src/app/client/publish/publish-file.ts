@@ -4,7 +4,7 @@ import type { Signer } from "../../../core/crypto/index.ts";
 import { isPlainTreeName } from "../../../core/mirror/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { resolveFile, scanFile } from "../local/index.ts";
-import { differs, EpochTrust, MirrorClient, NoHonestServerError } from "../verify/index.ts";
+import { asEpochTrust, differs, MirrorClient, NoHonestServerError } from "../verify/index.ts";
 import { findFileDestination } from "./destination.ts";
 import { planPublish } from "./plan.ts";
 import { refuseForeignKey } from "./private-keys.ts";
@@ -37,7 +37,7 @@ export async function publishFile(
       `${JSON.stringify(target)} does not begin with a valid tree name; pass TREE/PATH`,
     );
   const local = await scanFile(await resolveFile(file));
-  const trust = options.trust instanceof EpochTrust ? options.trust : new EpochTrust(options.trust);
+  const trust = asEpochTrust(options.trust);
   const writers = (): readonly string[] =>
     options.writers ?? trust.network.writers.map(({ http }) => http);
   const client = new MirrorClient({ trust, servers: writers(), maxAgeS: Number.POSITIVE_INFINITY });

@@ -18,7 +18,7 @@ import {
 import type { Trust } from "../../../core/proof/index.ts";
 import { call, changePolicyEndpoint } from "../../shared/api/index.ts";
 import { filesByDigest, type LocalLeaf } from "../local/index.ts";
-import { sortByResponsiveness } from "../verify/index.ts";
+import { asEpochTrust, sortByResponsiveness } from "../verify/index.ts";
 import { findChanged, suggestsChange } from "./find-changed.ts";
 import { fetchProtocol } from "./network-protocol.ts";
 import type { Plan } from "./plan.ts";
@@ -71,7 +71,8 @@ export async function publishChanges(options: {
   /** @deprecated Use `onSlowWriter`. */
   readonly onLate?: (writer: string) => void;
 }): Promise<Published> {
-  const { trust, signer, plan } = options;
+  const { signer, plan } = options;
+  const trust = asEpochTrust(options.trust);
   await refuseSecretFiles(plan.changes, options.local, options);
   const changes = encodeChanges(plan);
   const update = signChanges(changes, options);
@@ -103,7 +104,7 @@ export async function publishChanges(options: {
         if (suggestsChange(error)) changed ??= await findChanged(leaves()).catch(() => undefined);
         throw error;
       });
-      await awaitImportCheck(id, options);
+      await awaitImportCheck(id, { ...options, trust });
     },
   ).catch(async (error: unknown) => {
     if (error instanceof ApprovalNeededError && isSealedTreeName(plan.tree))
@@ -196,7 +197,8 @@ export async function changePublisher(options: {
   /** Updates per hour that are accepted from the publisher; `undefined` means the default limit. */
   readonly perHour?: number | undefined;
 }): Promise<Published> {
-  const { trust, signer, publisher, name, trees, perHour } = options;
+  const { signer, publisher, name, trees, perHour } = options;
+  const trust = asEpochTrust(options.trust);
   const writers = await sortByResponsiveness(options.writers);
   // For a stale version, an equal record may be certified already, and its receipt would pass for this one's. A
   // revocation has its nonce in the name, which nothing reads, because that works in every protocol version.

@@ -8,6 +8,7 @@ import {
   stagingTreeName,
 } from "../../../core/mirror/index.ts";
 import { directoriesAbove, type LocalLeaf } from "../local/index.ts";
+import { asEpochTrust } from "../verify/index.ts";
 import { publishChanges } from "./publish.ts";
 import { ConflictError, RefusedError } from "./publish-errors.ts";
 import type { Published } from "./receipts.ts";
@@ -59,13 +60,14 @@ export interface StreamOptions
 export async function publishStream(options: StreamOptions): Promise<Published> {
   const { partBytes = partLimits.listBytes, count = 0 } = options;
   checkPartBytes(partBytes);
-  const sender = new PartSender(options);
+  const trust = asEpochTrust(options.trust);
+  const sender = new PartSender({ ...options, trust });
   const withheld = new Withheld();
   let terms: StagingTerms | undefined;
   let part = new Batch();
   for await (const change of options.changes) {
     if (!part.hasRoomFor(change, partBytes)) {
-      terms ??= await fetchStagingTerms({ ...options, publisher: options.signer.publicKey });
+      terms ??= await fetchStagingTerms({ ...options, trust, publisher: options.signer.publicKey });
       if (terms.kind === "possible") {
         await sender.stage(withheld.filter(part.changes, terms.isSigned));
         part = new Batch();

@@ -4,7 +4,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { call, registersEndpoint } from "../../shared/api/index.ts";
 import { ServerError } from "../../shared/http/index.ts";
-import { EpochTrust } from "../verify/index.ts";
+import { asEpochTrust, type EpochTrust } from "../verify/index.ts";
 import { RegisterClient } from "./client.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import type { RegisterServerAddress, RegisterTransport } from "./transport.ts";
@@ -112,7 +112,7 @@ export function registersOf(
   trust: Trust,
   { servers = [] }: { readonly servers?: readonly string[] } = {},
 ): RegisterClient {
-  const epochTrust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
+  const epochTrust = asEpochTrust(trust);
   return new RegisterClient({
     way: new HttpRegisterTransport(epochTrust, servers),
     verifier: trust.verifier,

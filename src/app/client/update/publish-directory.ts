@@ -2,7 +2,7 @@ import type { Signer } from "../../../core/crypto/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { checkedOptions, warnOnce } from "../local/index.ts";
 import type { Published, PublishProgress } from "../publish/index.ts";
-import { EpochTrust, MirrorClient } from "../verify/index.ts";
+import { asEpochTrust, MirrorClient } from "../verify/index.ts";
 import { localUpdate } from "./local-update.ts";
 import { type UpdateOptions, type UpdateSession, updateTree } from "./update-tree.ts";
 
@@ -74,7 +74,7 @@ export function sessionOf(options: PublishDirectoryOptions): UpdateSession {
     onProgress,
     onWarning: warn = (message) => process.emitWarning(message),
   } = options;
-  const trust = options.trust instanceof EpochTrust ? options.trust : new EpochTrust(options.trust);
+  const trust = asEpochTrust(options.trust);
   const writers = (): readonly string[] =>
     (options.writers ?? trust.network.writers.map(({ http }) => http)).map((url) =>
       url.replace(/\/+$/, ""),

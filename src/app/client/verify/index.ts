@@ -50,7 +50,7 @@ export {
 export { getMetadata } from "./static/plain-http.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { isQuorumInEpoch, requireCurrentCommittee } from "./trust/current-committee.ts";
-export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
+export { asEpochTrust, EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";
 export { checkReceipt } from "./trust/evidence.ts";
 export { checkAge } from "./trust/head-age.ts";

@@ -6,8 +6,6 @@ import type { ContentCache } from "./content-cache.ts";
 import type { HeadCache } from "./head-cache.ts";
 
 const checkEveryMs = 1000;
-/** A proxy without requests asks for the newest state at every so many checks. */
-const checksPerRefresh = 15;
 
 interface TakedownDeps {
   readonly client: MirrorClient;
@@ -21,9 +19,7 @@ export function removeTakenDown(
   signal: AbortSignal,
 ): Promise<void> {
   let applied: Digest | undefined;
-  let checks = 0;
   const check = async (): Promise<void> => {
-    if (++checks % checksPerRefresh === 0) await heads.newest();
     await heads.openNotices();
     const board = heads.notices;
     if (board === undefined || board.root === applied) return;

@@ -3,7 +3,7 @@ import type { FastifyInstance } from "fastify";
 import { messageOf } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import {
-  EpochTrust,
+  asEpochTrust,
   type Lie,
   type LogWitnessOptions,
   MarkFile,
@@ -21,6 +21,8 @@ import { SavedHead } from "./saved-head.ts";
 
 /** After this long without a response, another server is tried, milliseconds. */
 const timeoutMs = 3000;
+/** A proxy without requests must still learn of takedowns and of new writers. */
+const pollEveryMs = 15_000;
 
 export interface LightOptions {
   readonly trust: Trust;
@@ -61,7 +63,7 @@ export interface RunningLight {
  */
 export async function openLight(options: LightOptions): Promise<RunningLight> {
   const { servers, stateDirectory, maxAgeS, onLie } = options;
-  const trust = options.trust instanceof EpochTrust ? options.trust : new EpochTrust(options.trust);
+  const trust = asEpochTrust(options.trust);
   const dishonest = new DishonestServers({ directory: stateDirectory, trust, servers });
   const recorded = await dishonest.load();
   const { marks = new MarkFile(stateDirectory, trust.network.group) } = options;
@@ -117,7 +119,12 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
   );
   refreshBeforeRequests(server, host);
   treeRoutes(server, () => host);
+  const polling = setInterval(
+    () => void heads.newest().catch(() => undefined),
+    pollEveryMs,
+  ).unref();
   const close = async (): Promise<void> => {
+    clearInterval(polling);
     await server.close();
     await content.close();
     await dishonest.saved();

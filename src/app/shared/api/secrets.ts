@@ -50,12 +50,16 @@ export interface ListedEmbargo {
   readonly needs: number;
   /** Whether the publisher may still publish to the tree. */
   readonly mayAppear: boolean;
+  /** Absent in the responses of earlier releases. */
+  readonly missingApprovals?: number;
 }
 
 function isListedEmbargo(row: JsonObject): row is JsonObject & ListedEmbargo {
   const { id, tree, publisher, untilMs, phase, shown, needs, mayAppear } = row;
   // Much later times cannot be formatted as a date.
-  const areNumbers = [untilMs, shown, needs].every((value) => isNatural(value) && value < 2 ** 48);
+  const areNumbers = [untilMs, shown, needs, row["missingApprovals"] ?? 0].every(
+    (value) => isNatural(value) && value < 2 ** 48,
+  );
   const hasIdentity = typeof tree === "string" && isTreeName(tree) && isPublicKey(publisher);
   const hasStatus = typeof phase === "string" && typeof mayAppear === "boolean";
   return isDigest(id) && hasIdentity && areNumbers && hasStatus;

@@ -79,6 +79,8 @@ export class HeadReader {
     const { marks = new MemoryMarkStore() } = options;
     this.#marks = marks === "none" ? undefined : marks;
     this.#maxAgeS = options.maxAgeS ?? dayS;
+    if (Number.isNaN(Number(this.#maxAgeS)))
+      throw new CodedError("USAGE", "maxAgeS is a number of seconds, or Infinity");
     this.#clock = options.clock;
     this.#firstGrace = options.isPatient === true ? grace.patient : grace.first;
     const { logWitnesses } = options;
@@ -141,9 +143,12 @@ export class HeadReader {
   async #currentHeads(): Promise<Iterable<readonly [string, ReceivedHead]>> {
     const trust = this.#trust;
     const before = trust.network;
+    const asked = this.#pool.servers;
     let heads = await this.#collectHeads();
     // A server in a later epoch needs further requests, so it would lose against stale ones.
-    if (await trust.settle(this.#firstGrace.maxMs)) heads = await this.#collectHeads();
+    const hasAdvanced = await trust.settle(this.#firstGrace.maxMs);
+    if (hasAdvanced || this.#pool.servers.some((server) => !asked.includes(server)))
+      heads = await this.#collectHeads();
     if (trust.network === before) return heads;
     return [...heads].filter(([, { json, verified }]) => {
       const again = verifyHead(trust, json);

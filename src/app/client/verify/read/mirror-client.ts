@@ -24,7 +24,7 @@ import {
 import { call, consistencyEndpoint, heightAtEndpoint, urlAt } from "../../../shared/api/index.ts";
 import { ServerError } from "../../../shared/http/index.ts";
 import { additionsOf, rootOfLeaves } from "../../local/index.ts";
-import { EpochTrust, verifyAcrossEpochs } from "../trust/epoch-trust.ts";
+import { asEpochTrust, type EpochTrust, verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { isProofOf } from "../trust/witnessed-heads.ts";
 import { ContentClient } from "./content-client.ts";
 import { FetchedNodes } from "./fetched-nodes.ts";
@@ -75,7 +75,7 @@ export class MirrorClient extends ContentClient {
     super(options);
     this.#nodes = new FetchedNodes(this.pool);
     const { trust } = options;
-    this.#trust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
+    this.#trust = asEpochTrust(trust);
     this.pool.sources.trust = this.#trust;
     this.#heads = new HeadReader(this.pool, this.#trust, options);
     internals.set(this, { nodes: this.#nodes, heads: this.#heads });

@@ -3,7 +3,7 @@ import type { Network } from "../../../../core/committee/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
 import { call, statusEndpoint } from "../../../shared/api/index.ts";
 import { MirrorClient } from "../read/mirror-client.ts";
-import { EpochTrust } from "./epoch-trust.ts";
+import { asEpochTrust, type EpochTrust } from "./epoch-trust.ts";
 
 /** A committee that was active this recently counts as the current one, seconds. */
 const recentS = 86_400;
@@ -17,7 +17,7 @@ export async function requireCurrentCommittee(
   servers: readonly string[],
 ): Promise<void> {
   if (Date.now() - trust.network.startMs < 1000 * recentS) return;
-  const following = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
+  const following = asEpochTrust(trust);
   const client = new MirrorClient({ trust: following, servers, marks: "none", maxAgeS: recentS });
   const hasLease = await client.newestHead().then(
     () => true,

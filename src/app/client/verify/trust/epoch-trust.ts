@@ -100,6 +100,11 @@ export class EpochTrust implements Trust {
   }
 }
 
+/** Returns trust that follows epochs. Every public function that contacts servers passes its caller's trust through it. */
+export function asEpochTrust(trust: Trust): EpochTrust {
+  return trust instanceof EpochTrust ? trust : new EpochTrust(trust);
+}
+
 /**
  * Verifies a response. If it is from an epoch unknown to this client, first fetches the hops that lead there from the
  * server: an honest server may be ahead of the client. Throws if that request fails, which is not proof of dishonesty.
