@@ -278,6 +278,8 @@ const boaster: Adversary = {
   corrupt: (writer, world) => {
     interceptOutgoing(writer, (frame) => {
       const message = decodeMessage(frame);
+      // Meanwhile its victim makes commits from live blocks, which look like the effect of this response.
+      if (message.ok && message.value.type === "range") return [{ frame, extraMs: 500 }];
       if (!message.ok || message.value.type !== "hello") return [{ frame }];
       world.countMisbehaviour("boaster");
       return [{ frame: encodeMessage({ ...message.value, lastCommit: Number.MAX_SAFE_INTEGER }) }];

@@ -62,6 +62,28 @@ export const gateMutants = [
     test: "core/mirror/current-facts",
   },
   {
+    file: "core/dag/participant.js",
+    find: "!isWithQuorum &&",
+    put: "",
+    says: "one writer's claim pauses another for as long as the network commits",
+    test: "sim/one-cheater",
+  },
+  {
+    file: "app/host/content/blob-fetcher.js",
+    find: "(failsFast ||",
+    put: "(true ||",
+    says: "old content is given up during an outage",
+    test: "app/content/content-fetcher",
+  },
+  {
+    file: "app/host/node/epoch.js",
+    find: "return canRecover &&",
+    put: "return false &&",
+    says: "a writer with a new disk and an old backup signs at once",
+    test: "system/storage/wiped",
+    isBundled: true,
+  },
+  {
     file: "core/mirror/update/policy.js",
     find: '!hasRule("approverRights", at)',
     put: "true",

@@ -362,8 +362,8 @@ export const mutants = [
   },
   {
     file: "core/dag/commit-range.js",
-    find: "if (endorses)\n            authors.add(header.author);",
-    put: "authors.add(header.author);",
+    find: "if (endorses)\n            authors.set(header.author, signed);",
+    put: "authors.set(header.author, signed);",
     says: "any signed header counts as a vote",
   },
   {
@@ -1124,10 +1124,11 @@ export const mutants = [
     says: "who waits alone makes room for a crowd",
   },
   {
-    file: "app/host/gateway/limits/waiters.js",
+    file: "io/dial/origin.js",
     find: ".slice(0, 4)",
     put: "",
     says: "each address of a subscriber is another origin",
+    test: "app/gateway/waiters",
   },
   {
     file: "app/host/gateway/limits/outflow.js",

@@ -137,3 +137,14 @@ test("after a full restart, false progress claims delay the others only briefly"
   // Three requests of three seconds each, which it leaves unanswered.
   assert.ok(tookMs < 11_000, `nothing is ordered for ${Math.round(tookMs)} ms`);
 });
+
+test("false progress claims do not pause a writer that restarts in a busy network", async () => {
+  const scenario = new Scenario("boaster", 31);
+  await scenario.start();
+  await scenario.run(3000);
+  const [writer = assert.fail()] = scenario.world.writers;
+  writer.crash("kill");
+  void writer.boot();
+  await scenario.run(1400);
+  assert.equal(writer.machine?.vitals.isPaused, false);
+});

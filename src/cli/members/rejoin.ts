@@ -9,7 +9,12 @@ import {
   requestStatus,
   resubmit,
 } from "../../app/client/publish/index.ts";
-import { EpochTrust, MirrorClient, type NoticeBoard } from "../../app/client/verify/index.ts";
+import {
+  EpochTrust,
+  MirrorClient,
+  type NoticeBoard,
+  NotKeptError,
+} from "../../app/client/verify/index.ts";
 import { viewOfState } from "../../app/client/view/index.ts";
 import {
   admitGroupEndpoint,
@@ -32,6 +37,7 @@ import {
 import type { Trust } from "../../core/proof/index.ts";
 import { networkAfterSplit, type SplitGroup } from "../../core/split/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
+import { exitCodes } from "../lib/exit-codes.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "./change.ts";
 import { provenSplit } from "./splits-report.ts";
@@ -176,7 +182,19 @@ async function resubmitAll(context: RejoinContext, since: number): Promise<reado
   const source = { client, notices: await viewOfState(client, head).notices() };
   const rows: Resubmitted[] = [];
   for await (const listed of heightsAfter(other, { since, newest: head.height })) {
-    const row = await resubmitOne(listed, source, context);
+    const row = await resubmitOne(listed, source, context).catch(async (error: unknown) => {
+      // The completion of a threshold key, for example, has no receipt for its height.
+      const [before, after] = await Promise.all(
+        [listed.height - 1, listed.height].map((height) =>
+          height > 0 ? client.head(height) : undefined,
+        ),
+      );
+      if (before?.trees === after?.trees) return undefined;
+      if (!(error instanceof ServerError) && !(error instanceof NotKeptError)) throw error;
+      process.exitCode = exitCodes.incomplete;
+      const outcome = `not copied: ${error.message.replaceAll(/\s+/g, " ")}`;
+      return { height: listed.height, tree: "", id: listed.update, outcome };
+    });
     if (row !== undefined) rows.push(row);
   }
   return rows;

@@ -83,6 +83,11 @@ export class StateTransfer {
     return this.#ahead(lastIndex + smallLagBatches).length > 0;
   }
 
+  /** The number of peers that have reported their progress, and are not that far ahead. */
+  peersNear(lastIndex: number): number {
+    return [...this.#hints.values()].filter((hint) => hint <= lastIndex + smallLagBatches).length;
+  }
+
   forget(peer: Author): void {
     this.#hints.delete(peer);
     this.#outstanding.delete(peer);

@@ -93,7 +93,8 @@ export function verifyCommitRange(
   if (last === undefined) return fail("EMPTY_RANGE", "no commit in the response");
   const end = { index: last.commit.index, digest: last.digest };
   const isKnown = end.index === context.known?.index && end.digest === context.known.digest;
-  const votes = isKnown ? 0 : countVoters(range.voters, end, context);
+  const voters = isKnown ? [] : validVoters(range.voters, end, context);
+  const votes = voters.length;
   const needed = isKnown ? 0 : context.config.rule.f + 1;
   if (votes < needed)
     return fail("NO_QUORUM", `${votes} of the ${needed} commit votes needed are valid`);
@@ -108,7 +109,7 @@ export function verifyCommitRange(
   if (commits.length === 0) return fail("EMPTY_RANGE", "no commit in the response has its blocks");
   assert(commits[0]?.commit.prev === after.digest, "a verified range continues this history");
   assert(end.index >= after.index + commits.length, "the certificate covers every commit");
-  return ok({ commits, certificate: { ...end, voters: range.voters } });
+  return ok({ commits, certificate: { ...end, voters } });
 }
 
 /** Checks that every commit follows the one before it, the first one `after`. Error codes: NOT_NEXT, BROKEN_CHAIN. */
@@ -148,12 +149,12 @@ function verifyBlocks(
   return ok(blocks);
 }
 
-function countVoters(
+function validVoters(
   voters: readonly SignedHeader[],
   last: { readonly index: number; readonly digest: Digest },
   context: { readonly config: DagConfig; readonly verifier: Verifier },
-): number {
-  const authors = new Set<number>();
+): readonly SignedHeader[] {
+  const authors = new Map<number, SignedHeader>();
   for (const signed of voters) {
     const verified = verifySignedHeader(signed, context.config, context.verifier);
     if (!verified.ok) continue;
@@ -161,8 +162,8 @@ function countVoters(
     const endorses = header.commitVotes.some(
       (vote) => vote.index === last.index && vote.digest === last.digest,
     );
-    if (endorses) authors.add(header.author);
+    if (endorses) authors.set(header.author, signed);
   }
   assert(authors.size <= context.config.keys.length, "every writer is counted once");
-  return authors.size;
+  return [...authors.values()];
 }

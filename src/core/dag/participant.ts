@@ -320,7 +320,10 @@ export class DagParticipant implements Consensus {
    */
   #updatePause(nowMs: number): void {
     if (this.#hasSigned && !this.#dag.isPaused) return;
-    const isBehind = this.#requests.stateTransfer.isFarBehind(this.#dag.lastCommit.index);
+    const [{ stateTransfer }, { index }] = [this.#requests, this.#dag.lastCommit];
+    // No writer gets far ahead of a quorum, whatever it claims or sends.
+    const isWithQuorum = stateTransfer.peersNear(index) + 1 >= this.#config.rule.parentQuorum;
+    const isBehind = !isWithQuorum && stateTransfer.isFarBehind(index);
     this.#isAwaitingHandshakes = !this.#handshakes.isOver(this.#time.read(nowMs)) && !isBehind;
     const isPaused = !this.#hasSigned && (this.#isAwaitingHandshakes || isBehind);
     if (isPaused !== this.#dag.isPaused) this.#stepDag({ type: "pause", isPaused }, nowMs);

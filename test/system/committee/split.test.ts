@@ -285,6 +285,19 @@ describe("a network that splits", () => {
     assert.match(output, /has a file that was taken down.*not copied: a takedown/s);
   });
 
+  test("split rejoin continues after a new key and a refused update, and then fails", async () => {
+    const [here, there] = [net.host("w0"), net.host("w2")];
+    const { administratorKey, publisherKey } = net.testnet;
+    await must(there, "key", "create", "k", "--sign-with", administratorKey);
+    const end = new Date(Date.now() + 3_600_000).toISOString();
+    await must(there, "publish", receipt, "later", "--embargo", end, "--key", publisherKey);
+    await publish(there, { c: "last" });
+    const { code, stdout } = await operate(here, "split", "rejoin", "--other", there.http);
+    assert.equal(code, 7);
+    assert.doesNotMatch(stdout, /did not produce/);
+    assert.equal(await must(here, "cat", "debian/c"), "last");
+  });
+
   test("split rejoin needs another group of a split, and split follow a known group", async () => {
     const mine = await operate(net.host("w0"), "split", "rejoin", "--other", net.host("w1").http);
     assert.notEqual(mine.code, 0, "its own group");
