@@ -7,6 +7,7 @@ export async function assertIntact(world: World, { name, home }: WalkHost): Prom
   const { model } = world;
   if (mayLackPast(model, name)) return;
   await world.run(["fsck", "--home", home]).catch((error: unknown) => {
+    if (model.files.size === 0 && String(error).includes("nothing to check")) return;
     const lifted = model.notices.filter(({ isLifted }) => isLifted && model.mayCollect);
     const erased = [...new Set(lifted.map(({ text }) => digestOf(text)))].filter((digest) =>
       String(error).includes(`${digest}: its content is missing`),

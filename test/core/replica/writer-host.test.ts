@@ -129,10 +129,10 @@ describe("the links of a writer", () => {
     return taken.some(({ type }) => type === "guard");
   };
 
-  test("a host with a possibly old disk signs nothing while a peer claims to be far ahead", () => {
+  test("a host with a possibly old disk signs nothing while a peer that it needs claims to be far ahead", () => {
     for (const peer of [1, 2, 3]) up(peer);
     says(1, { ...hello, lastCommit: 100 });
-    for (const peer of [2, 3]) says(peer, hello);
+    says(2, hello);
     submit();
     assert.equal(hasSigned(), false);
     assert.equal(host.vitals.isSigning, false);
