@@ -76,6 +76,13 @@ export const gateMutants = [
     test: "app/content/content-fetcher",
   },
   {
+    file: "app/host/register-server/offers.js",
+    find: "at.n",
+    put: "0",
+    says: "the first member to list a register chooses its timestamp",
+    test: "app/registers/register-attacks",
+  },
+  {
     file: "app/host/node/epoch.js",
     find: "return canRecover &&",
     put: "return false &&",

@@ -13,6 +13,7 @@ import {
   type RegisterRecord,
   type RegisterRequest,
   signProposal,
+  storedChecksum,
   storedWire,
 } from "../../../src/core/register/index.ts";
 import { encodeRegisterState } from "../../../src/core/register/messages.ts";
@@ -274,6 +275,28 @@ describe("the hand-over to a new committee while one old member lies", () => {
     });
     assert.equal(text(heldAt(store, "x")), "acknowledged");
   });
+
+  for (const n of [1, 3])
+    test(`the liar cannot give the second value the timestamp ${n}`, async () => {
+      const [net, earlier] = [new RegisterServers(), new RegisterServers()];
+      writeAll(net, ["x", "old"], ["x", "new"]);
+      writeAll(earlier, ["x", "old"]);
+      const valueIn = ({ stores }: RegisterServers) => stores[3]?.get("r/x!c") ?? assert.fail();
+      const entry = [
+        "r/x!c",
+        n,
+        fromHex(signer("alice").publicKey),
+        fromHex(storedChecksum(valueIn(net))),
+      ];
+      let isListed = false;
+      const store = await handedOver(net, (author, { kind }) => {
+        if (author !== 3) return isListed ? undefined : new Error("late");
+        if (kind === "inventory") return encode([[entry], null]);
+        isListed = true;
+        return encode([["r/x!c", valueIn(earlier)]]);
+      });
+      assert.equal(text(heldAt(store, "x")), "new");
+    });
 
   test("an endless inventory of the liar does not stop the hand-over", async () => {
     const net = new RegisterServers();

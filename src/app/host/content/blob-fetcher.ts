@@ -181,7 +181,8 @@ export class BlobFetcher {
     const attempts = failedRounds < failedRoundsMax ? shared : { ...shared, bases: noBases };
     const coversAllSources = this.#sources().every((source) => sources.includes(source));
     const { unresponsive, failed } = await this.#fetchWithShortTimeout(sources, attempts);
-    const mayGiveUp = coversAllSources && (failsFast || this.#isOutage?.(failed, sources) !== true);
+    const mayGiveUp =
+      coversAllSources && (failsFast || this.#isOutage?.(failed, failedRounds) !== true);
     if (mayGiveUp && this.#transfers.fruitless.excuses(failed, this.#sources()))
       await this.#tryOnceMore(failed, shared);
     // Slow sources get the long timeout only when no other source is left.

@@ -37,8 +37,8 @@ const concurrentLargeBlobs = 2;
 export interface FetcherDeps {
   readonly blobs: BlobStore;
   readonly sources: () => readonly string[];
-  /** Whether the failure of these sources is more than the network tolerates, so that it proves no absence. */
-  readonly isOutage?: (failed: readonly string[], asked: readonly string[]) => boolean;
+  /** Whether to wait for these failed sources, after so many rounds without progress, before old content is given up. */
+  readonly isOutage?: (failed: readonly string[], rounds: number) => boolean;
   readonly intake?: Pick<BlobStore, "putLarge">;
   readonly log: Log;
   /** Limits the rate of all downloads together. */

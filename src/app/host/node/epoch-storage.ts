@@ -14,6 +14,7 @@ import { WithheldContent } from "../takedown/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import type { HostContext } from "./host-context.ts";
 import { openCopies } from "./open-copies.ts";
+import { outageRule } from "./outage.ts";
 import { SkipKeeper } from "./skip-keeper.ts";
 
 /** What a host stores, fetches and serves in one epoch, whatever its role is. */
@@ -96,13 +97,14 @@ export function openEpochStorage(
       : [];
   const writers = (): readonly string[] =>
     [...new Set([...options.sources, ...former()])].filter(isTrusted);
-  const { writers: members, faults } = options.newest;
-  const others = members.filter(({ nodeKey }) => nodeKey !== host.nodeKey.publicKey);
-  const isOutage = (failed: readonly string[], asked: readonly string[]): boolean =>
-    // A reader need not reach the writers.
-    config.role === "writer"
-      ? others.filter(({ http }) => failed.includes(http)).length > faults.f + faults.c
-      : failed.length === asked.length;
+  const others = options.newest.writers.filter(({ nodeKey }) => nodeKey !== host.nodeKey.publicKey);
+  const isOutage = outageRule({
+    writers: others.map(({ http }) => http),
+    tolerated: options.newest.faults.f + options.newest.faults.c,
+    sources: writers,
+    isWriter: config.role === "writer",
+    log,
+  });
   const intake = new LargeIntake(store.blobs, () => neighbours.followerSlots.taken > 0);
   const onBytes = (peer: string, bytes: number): void =>
     metrics.syncBytes.inc({ peer: metrics.sources.labelFor(peer) }, bytes);

@@ -64,12 +64,15 @@ async function mayEnter(
 }
 
 /** Whether this host may have signed with another disk in an epoch that its data are about to enter. */
-async function mayHaveSigned({ home }: HostContext, network: Network): Promise<boolean> {
+async function mayHaveSigned({ home, nodeKey }: HostContext, network: Network): Promise<boolean> {
   if (network.epoch === 0) return false;
   if (await hasEntered(home.keysDirectory, network)) return true;
-  // Crash recovery needs a quorum of other writers. A mere doubt must not halt a committee that may lack one.
+  // A mere doubt must not halt a committee. Any number of new writers may have it, but only f of those that have ended
+  // the previous epoch. Crash recovery also needs a quorum of others.
+  const { parent, writers, quorum } = network;
+  const wasWriter = parent?.network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
   const canRecover =
-    network.writers.length > network.quorum && network.parent?.at.refounded === undefined;
+    wasWriter === true && parent?.at.refounded === undefined && writers.length > quorum;
   return canRecover && isReplacedDisk(home.dataDirectory);
 }
 

@@ -197,7 +197,7 @@ export class InventoryScan {
     for (const [key, stored] of values) {
       const offer = remaining.get(key);
       if (offer === undefined || !remaining.delete(key)) continue;
-      const isVouched = offers.isVouched(key, storedChecksum(stored));
+      const isVouched = offers.isVouched({ ...offer, checksum: storedChecksum(stored) });
       const admitted = admitTransferred(store, { key, stored, isVouched }, trust);
       if (admitted !== undefined) {
         store.write(admitted.writes);

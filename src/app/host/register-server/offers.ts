@@ -1,8 +1,8 @@
-import { type Digest, limits } from "../../../core/base/index.ts";
+import { limits } from "../../../core/base/index.ts";
 import { hasSameOrLater, type InventoryEntry, registerKeys } from "../../../core/register/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
-/** A value that members of a committee offer under a key. Members with exactly the same value share one offer. */
+/** A value that members of a committee offer under a key. Members that list exactly the same entry share one offer. */
 export interface InventoryOffer extends InventoryEntry {
   readonly members: Set<number>;
   /** Whether this value or a later one is stored locally. */
@@ -50,15 +50,16 @@ export class Offers {
   }
 
   /** Whether more than f members have exactly this value, so that an honest one does. */
-  isVouched(key: string, checksum: Digest): boolean {
-    const id = offerKey({ key, checksum });
+  isVouched(entry: InventoryEntry): boolean {
+    const id = offerKey(entry);
     const offer = this.#young.get(id) ?? this.#old.get(id);
     return offer !== undefined && offer.members.size > this.#f;
   }
 }
 
-const offerKey = ({ key, checksum }: Pick<InventoryEntry, "key" | "checksum">): string =>
-  `${key} ${checksum}`;
+/** It has every field, so that no member's claim stands in for another's. */
+const offerKey = ({ key, checksum, at }: InventoryEntry): string =>
+  `${key} ${checksum} ${at.n} ${at.client}`;
 
 /** Whether a key holds a past record. The member may have dropped it meanwhile, so no scan waits for it. */
 export function isPastRecord({ key }: Pick<InventoryEntry, "key">): boolean {

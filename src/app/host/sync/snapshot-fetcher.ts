@@ -94,6 +94,7 @@ export class SnapshotFetcher {
 
   async #fetch(ref: SnapshotRef): Promise<boolean> {
     if ((await this.#files.read(ref)) !== undefined) {
+      await this.#files.syncPiece(ref);
       // Checking stored pieces takes time too.
       this.#lastProgressMs = performance.now();
       return true;

@@ -86,6 +86,12 @@ export class SnapshotFiles {
     }
   }
 
+  /** Makes a stored piece durable, which a killed process may have only written. */
+  async syncPiece({ digest }: Pick<SnapshotRef, "digest">): Promise<void> {
+    const file = await this.#files.open(join(this.#directory, digest), constants.O_RDWR);
+    await file.datasync().finally(() => file.close());
+  }
+
   /** Makes the names of all pieces written so far durable. */
   async sync(): Promise<void> {
     await this.#files.syncDirectory(this.#directory);
