@@ -113,7 +113,7 @@ export const serviceMutants = [
     test: "app/gateway/fair-share",
   },
   {
-    file: "app/host/gateway/limits/connection-budget.js",
+    file: "app/host/gateway/limits/request-memory.js",
     find: "b[1].bytes > a[1].bytes",
     put: "b[1].bytes < a[1].bytes",
     says: "a flood of pipelined requests closes the connections of others",

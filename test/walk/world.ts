@@ -258,6 +258,8 @@ export class World {
       join(home, "config", "config.toml"),
       `\n[admin]\nlisten = "${admin}"\n[logging]\nlevel = "silent"\n`,
     );
+    // As if a volume were mounted there afterwards.
+    if (this.hosts.length % 3 > 0) await rm(join(home, "data"), { recursive: true });
     this.hosts.push(this.ground.host({ name, home, url: `http://${http}` }));
     const file = join(this.directory, `${name}.join`);
     await writeFile(file, made);

@@ -247,8 +247,8 @@ export const limits = {
   httpRequestMemoryBytesMax: 100_663_296,
   /** Small blobs that an upload or a relay collects before it stores them. */
   uploadBatchBytes: 4_194_304,
-  /** Estimated memory of the batches of all uploads and relays. More closes a connection of the address that has the most. */
-  httpStreamMemoryBytesMax: 402_653_184,
+  /** Estimated memory of the uploads in progress of one publisher; all may take three times that. More get 503. */
+  uploadMemoryBytesMax: 268_435_456,
   /** Connections of one client (IPv4 address or IPv6 /64) whose request is queued. One more gets a 503. */
   httpQueuedPerClientMax: 2048,
   /** Message in an error response from another host, in bytes. The rest is truncated. */

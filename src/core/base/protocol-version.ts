@@ -104,6 +104,8 @@ const introducedIn = {
   voidedVotes: 5,
   /** The votes for an import with witnesses, and its stage, last a day. */
   importExpiry: 5,
+  /** A list that rewrites more directories than it has changes is charged for those. */
+  chargedDirectories: 5,
   /** Only a list that can continue a stage is charged for the merge. */
   stageOwnerPays: 5,
   /** A signature update that exceeds the budget of its commit has the outcome `busy`. */

@@ -37,6 +37,7 @@ import { SignatureGate } from "./threshold/signature-gate.ts";
 import { isThresholdKey } from "./threshold/signature-wait.ts";
 import { ThresholdKeys } from "./threshold/threshold-keys.ts";
 import type { ChangeList } from "./tree/changes.ts";
+import { weighingChanges } from "./tree/changes.ts";
 import { DirectoryStore } from "./tree/directory.ts";
 import type { NodeReader } from "./tree/directory-node.ts";
 import type { Entry } from "./tree/entry.ts";
@@ -457,9 +458,7 @@ export class Execution {
     const listRefusal = this.#embargoes.listRefusal(update.record, changes.value);
     if (listRefusal !== undefined) return this.#pending.finish(update, listRefusal);
     const { record: owner } = this.#gate.signedBy(update) ?? update;
-    const count =
-      changes.value.changes.length + this.#staging.mergedChangesMax(owner, changes.value);
-    if (!this.#budget.takeChanges(publisher, count)) return this.#refuseOrDefer(update, "busy");
+    if (!(yield* this.#charge(update, owner, changes.value))) return undefined;
     const { policy, tsMs } = this.#ledger.state;
     const paths = changes.value.changes.map(({ path }) => path);
     if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)
@@ -469,6 +468,18 @@ export class Execution {
     return (yield* this.#mayBeErased(update, changes.value))
       ? this.#pending.voidVotes(update)
       : changes.value;
+  }
+
+  /** Charges a list to the budget of this commit. Returns false if it refuses or defers the update instead. */
+  *#charge(update: SignedUpdate, owner: UpdateRecord, list: ChangeList): Executing<boolean> {
+    const weight = hasRule("chargedDirectories", this.#ledger.state)
+      ? yield* weighingChanges(list)
+      : list.changes.length;
+    const count = weight + this.#staging.mergedChangesMax(owner, list);
+    if (this.#budget.takeChanges(update.record.publisher, count)) return true;
+    if (weight > limits.changesMax) this.#pending.finish(update, "malformed");
+    else this.#refuseOrDefer(update, "busy");
+    return false;
   }
 
   /** Whether a writer may have erased a file of an update after it voted. */

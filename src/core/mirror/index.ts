@@ -224,6 +224,7 @@ export {
   encodingChanges,
   mayBeChanges,
   type StageLink,
+  weighingChanges,
 } from "./tree/changes.ts";
 export { changesBetween } from "./tree/changes-between.ts";
 export { DirectoryStore } from "./tree/directory.ts";

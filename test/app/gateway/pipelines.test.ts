@@ -218,21 +218,3 @@ test("a handler that outlasts its connection keeps no pipelined request in memor
   };
   await until(isFreed, 10_000, "only the running request is left");
 });
-
-test("streams that stall after their handlers have read them share one budget", async (t) => {
-  const server = configureServer();
-  server.post("/", ({ raw }, reply) => void [raw.resume(), reply.hijack()]);
-  const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
-  t.after(() => server.close());
-  const fit = limits.httpStreamMemoryBytesMax / limits.uploadBatchBytes;
-  const sockets = Array.from({ length: fit + 3 }, () => connect(port, "127.0.0.1").resume());
-  const body = Buffer.alloc(limits.uploadBatchBytes / 8);
-  for (const socket of sockets) {
-    socket.on("error", () => undefined);
-    socket.write("POST / HTTP/1.1\r\nHost: a\r\nContent-Type: application/vnd.smalti.stream\r\n");
-    socket.write(`Content-Length: ${2 * body.length}\r\n\r\n`);
-    socket.write(body);
-  }
-  const open = () => sockets.filter(({ destroyed }) => !destroyed).length;
-  await until(() => open() === fit, 30_000, "three connections are closed");
-});

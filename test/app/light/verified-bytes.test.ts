@@ -59,7 +59,7 @@ async function collect(
   for await (const piece of verifiedBytes(
     client,
     { file, url: "/demo/f", start, end },
-    new ScratchSpace(tmpdir()),
+    new ScratchSpace(tmpdir(), Infinity),
   ))
     got.push(piece);
   return Buffer.concat(got);
@@ -92,7 +92,7 @@ describe("large files through the proxy, verified chunk by chunk", () => {
     const got: Uint8Array[] = [];
     const passing = async (): Promise<void> => {
       const wanted = { file: fileOf(right, other), url: "/demo/f", start: 0, end: right.length };
-      for await (const piece of verifiedBytes(client, wanted, new ScratchSpace(tmpdir())))
+      for await (const piece of verifiedBytes(client, wanted, new ScratchSpace(tmpdir(), Infinity)))
         got.push(piece);
     };
     await assert.rejects(passing(), NoHonestServerError);

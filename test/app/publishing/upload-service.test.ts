@@ -130,15 +130,13 @@ test("an abandoned upload gives up its content only when space is short", async 
   );
 });
 
-test("empty blobs fill a batch too", async (t) => {
+test("a request cannot repeat an empty blob", async (t) => {
   const digest = sha256(Buffer.alloc(0));
-  const batches: number[] = [];
-  const blobs = { putSmall: async ({ length }: unknown[]) => batches.push(length) };
-  const service = new UploadService(verifier, () => ({ blobs }) as never);
-  t.mock.method(service, "find", () => ({ ok: true, value: { blobs: new Map([[digest, 0]]) } }));
-  await service.putBlobs(
-    digest,
-    Readable.from([Buffer.from(`${digest}00000000`.repeat(20_000), "hex")]),
-  );
-  assert.deepEqual(batches, [16_384, 3616]);
+  const writer = { state: initialState(network) };
+  const service = new UploadService(verifier, () => ({ writer }) as never);
+  const value = { update: { record: {} }, blobs: new Map([[digest, 0]]) };
+  t.mock.method(service, "find", () => ({ ok: true, value }));
+  const body = Buffer.from(`${digest}00000000`.repeat(2), "hex");
+  const stored = await service.putBlobs(digest, Readable.from([body]));
+  assert.equal(stored.ok || stored.error.code, "NOT_NAMED");
 });

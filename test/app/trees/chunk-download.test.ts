@@ -87,7 +87,7 @@ describe("a download from several distant servers", () => {
       client,
       sent,
       download,
-      stream: () => verifiedBytes(client, whole, new ScratchSpace(tmpdir())),
+      stream: () => verifiedBytes(client, whole, new ScratchSpace(tmpdir(), Infinity)),
       total: () => sent.reduce((a, b) => a + b),
       liars: () => client.lies.map(({ server }) => behaviours[urls.indexOf(server)]),
     };

@@ -37,6 +37,17 @@ describe("what one commit may publish", () => {
     assert.deepEqual(replica.outcomes(), ["malformed", "malformed", "busy", "busy"]);
   });
 
+  test("a list is charged for its directories from version 5 on", (t) => {
+    const { mock } = t.mock.method(PublishingBudget.prototype, "takeChanges");
+    for (const protocol of [4, 5]) {
+      const replica = new Replica(admin, [alice]);
+      replica.state = { ...replica.state, protocol };
+      const { id, message } = update(replica, alice, [put("a/b/c/f", "1"), put("a/d/e/f", "1")]);
+      replica.run([message, ...[0, 1, 2].map((author) => held(author, id))]);
+      assert.equal(mock.calls.at(-1)?.arguments[1], protocol === 5 ? 5 : 2);
+    }
+  });
+
   test("the number of changes is bounded, not only the bytes", () => {
     const budget = new PublishingBudget();
     assert.ok(budget.takeChanges(alice.publicKey, limits.changesMax));

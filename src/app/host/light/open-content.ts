@@ -10,7 +10,7 @@ import { SavedNodes } from "./saved-nodes.ts";
 import { ScratchSpace } from "./scratch-space.ts";
 import { verifiedBytes } from "./verified-bytes.ts";
 
-/** Temporary disk space of a caching proxy, besides the cache. */
+/** Temporary disk space of a proxy, besides the cache. */
 const spoolBytesMax = 1e9;
 
 export interface LightCacheOptions extends CacheOptions {
@@ -30,9 +30,7 @@ export async function openContent(
   options: LightCacheOptions | undefined,
 ): Promise<LightContent> {
   const directory = options && new CacheDirectory(options);
-  const spool = directory
-    ? new ScratchSpace(directory.scratch, spoolBytesMax)
-    : new ScratchSpace(tmpdir());
+  const spool = new ScratchSpace(directory?.scratch ?? tmpdir(), spoolBytesMax);
   const upstream: ContentCache["read"] = (range) => verifiedBytes(client, range, spool);
   if (options === undefined || directory === undefined)
     return { read: upstream, close: async () => undefined };

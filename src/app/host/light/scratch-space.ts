@@ -9,7 +9,7 @@ export class ScratchSpace {
   #bytes = 0;
 
   /** A single file may exceed `bytesMax`. */
-  constructor(directory: string, bytesMax: number = Number.POSITIVE_INFINITY) {
+  constructor(directory: string, bytesMax: number) {
     this.#directory = directory;
     this.#bytesMax = bytesMax;
   }

@@ -13,9 +13,10 @@ import {
   type ChangeList,
   type ChangesRef,
   EncodedChanges,
+  weighingChanges,
 } from "../../../core/mirror/index.ts";
 import { type BlobStore, DiskFullError, StorageError } from "../../../io/ports/index.ts";
-import { runInSlices } from "../../shared/async/index.ts";
+import { BusyError, runInSlices } from "../../shared/async/index.ts";
 import { hasLocalCode, readAll } from "../../shared/http/index.ts";
 import {
   type ChangeLists,
@@ -32,6 +33,7 @@ export async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Prom
     return await work();
   } catch (error) {
     if (error instanceof StorageError && !(error instanceof DiskFullError)) throw error;
+    if (error instanceof BusyError) return fail("BUSY", error.message);
     if (error instanceof CodedError && !hasLocalCode(error, "MALFORMED"))
       return fail(error.code, error.message);
     // All other errors come from a body that is cut short or malformed.
@@ -79,11 +81,16 @@ export interface AdmissionDeps {
   readonly currentFiles: () => PreviousDigest;
 }
 
-/** Why this host does not take the content of a list. Error codes: TAKEN_DOWN, DISK_FULL. */
+/** Why this host does not take the content of a list. Error codes: TOO_DENSE, TAKEN_DOWN, DISK_FULL. */
 export async function contentRefusal(
   list: ChangeList,
   { blobs, takedowns, currentFiles }: AdmissionDeps,
 ): Promise<Result<never> | undefined> {
+  if ((await runInSlices(weighingChanges(list))) > limits.changesMax)
+    return fail(
+      "TOO_DENSE",
+      `the list changes more than ${limits.changesMax} directories; publish fewer at once`,
+    );
   const takenDown = await takedownRefusal(list, takedowns);
   if (takenDown !== undefined) return takenDown;
   const mayBeDelta = (): ((digest: Digest) => boolean) => {

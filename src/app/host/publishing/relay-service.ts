@@ -39,7 +39,7 @@ export const pushedBytesMax: number = 16 * 1024;
 /** Tiny updates that are pushed at once: per publisher, and in all. */
 const pushesMax = { own: 8, all: 32 };
 /** Bytes of change lists that are being received: per publisher, and in all. */
-const listBytesMax = { own: limits.changeListBytesMax, all: limits.changeListBytesMax };
+const listBytesMax = { own: limits.changeListBytesMax, all: 2 * limits.changeListBytesMax };
 /** Validity of a ticket, milliseconds. Any host of the chain can replay it for that long. */
 const validMs = 300_000;
 /** Size limit of an encoded ticket, bytes. */

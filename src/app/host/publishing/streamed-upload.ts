@@ -15,7 +15,6 @@ import { catchUploadErrors } from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
 import { pushedBytesMax, type RelayService, ticketBytesMax } from "./relay-service.ts";
 import type { OpenUpload } from "./upload-quota.ts";
-import { transferring } from "./upload-quota.ts";
 import { ownerOf, type UploadService } from "./upload-service.ts";
 
 /** The reply of `uploadEndpoint`. */
@@ -47,22 +46,32 @@ export function receiveUpload(
 ): Promise<Result<UploadReply>> {
   const { uploads } = deps;
   return catchUploadErrors(async () => {
-    const opened = await uploads.open(Uint8Array.from(await stream.frame(limits.messageBytesMax)));
+    const wire = Uint8Array.from(await stream.frame(limits.messageBytesMax));
+    const opened = await uploads.open(wire);
     if (!opened.ok || opened.value.state === "ordered") return opened;
     const { id } = opened.value;
     const ticket = await stream.frame(ticketBytesMax);
-    const upload = uploads.find(id);
-    if (!upload.ok) return upload;
-    const first = await storeChanges(stream, upload.value, uploads);
+    const first = await storeChanges(stream, id, uploads);
     if (!first.ok) return first;
-    const sizes = upload.value.blobs;
-    if (sizes === undefined) return opened;
-    return storeAndSubmit(
-      stream,
-      { upload: upload.value, sizes, first: first.value, ticket },
-      deps,
-    );
+    // It may have lost its slot meanwhile.
+    const reopened = uploads.find(id).ok ? opened : await uploads.open(wire);
+    if (!reopened.ok || reopened.value.state === "ordered") return reopened;
+    return admitContent(stream, { id, first: first.value, ticket }, deps);
   });
+}
+
+/** Finds the upload only now, because only a transfer may keep it in memory while it waits for its client. */
+async function admitContent(
+  stream: BlobStreamReader,
+  { id, ...rest }: Pick<Content, "first" | "ticket"> & { readonly id: Digest },
+  deps: StreamedUploadDeps,
+): Promise<Result<UploadReply>> {
+  const upload = deps.uploads.find(id);
+  if (!upload.ok) return upload;
+  const sizes = upload.value.blobs;
+  if (sizes === undefined) return ok({ id, state: "needs-changes" });
+  const content = { ...rest, upload: upload.value, sizes };
+  return deps.uploads.gate.transfer(upload.value, () => storeAndSubmit(stream, content, deps));
 }
 
 /** What follows the change list in a stream, and the ticket with which hosts may pass it on. */
@@ -84,9 +93,7 @@ async function storeAndSubmit(
   const isPushed = isTiny(changes.bytes, sizes);
   const arrivals = isPushed ? undefined : first && relays.startChain(ticket, changes.digest, owner);
   const sink = { blobs, intake, sizes, owner, arrivals, isResumable: true };
-  await transferring(upload, () => receiveContent(stream, first, sink)).finally(() =>
-    arrivals?.end(),
-  );
+  await receiveContent(stream, first, sink).finally(() => arrivals?.end());
   const reply = await submitIfComplete(upload, sizes, deps);
   if (isPushed && reply.ok && reply.value.state === "ordered")
     relays.push(ticket, changes.digest, sizes);
@@ -105,15 +112,17 @@ function isTiny(listBytes: number, sizes: ReadonlyMap<Digest, number>): boolean 
 /** Stores the change list if it is the first item. Returns the first other item. */
 async function storeChanges(
   stream: BlobStreamReader,
-  { update }: OpenUpload,
+  id: Digest,
   uploads: UploadService,
 ): Promise<Result<BlobItem | undefined>> {
-  const { digest, bytes } = update.record.changes;
+  const changes = uploads.changesOf(id);
+  if (!changes.ok) return changes;
+  const { digest, bytes } = changes.value;
   const item = await stream.item();
   if (item?.digest !== digest) return ok(item);
   if (item.start > 0 || item.size !== bytes)
     return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
-  const stored = await uploads.putChanges(update.id, stream.copies(bytes));
+  const stored = await uploads.putChanges(id, stream.copies(bytes));
   return stored.ok ? ok(await stream.item()) : stored;
 }
 
@@ -123,7 +132,9 @@ async function submitIfComplete(
   { uploads, blobs }: StreamedUploadDeps,
 ): Promise<Result<UploadReply>> {
   const { id, wire } = upload.update;
-  const { bits, isComplete, large } = await runInSlices(findMissing(blobs, sizes));
+  const { bits, isComplete, large } = await uploads.gate.scan(upload.update, () =>
+    runInSlices(findMissing(blobs, sizes)),
+  );
   if (isComplete) {
     // A long upload may have lost its slot meanwhile.
     const reopened = uploads.find(id).ok ? ok(undefined) : await uploads.open(wire);

@@ -78,14 +78,3 @@ export function closeIdleUploads(open: Map<Digest, OpenUpload>): void {
   for (const [id, { activeMs, transfers }] of open)
     if (transfers === 0 && nowMs > activeMs + idleMs) open.delete(id);
 }
-
-/** Runs a transfer, during which its upload is not idle. */
-export async function transferring<T>(upload: OpenUpload, transfer: () => Promise<T>): Promise<T> {
-  upload.transfers++;
-  try {
-    return await transfer();
-  } finally {
-    upload.transfers--;
-    upload.activeMs = performance.now();
-  }
-}

@@ -34,7 +34,8 @@ import {
   takedownRefusal,
 } from "./receive-changes.ts";
 import { blobOverheadBytes } from "./receive-content.ts";
-import { closeIdleUploads, freeUploadSlot, type OpenUpload, transferring } from "./upload-quota.ts";
+import { UploadGate } from "./upload-gate.ts";
+import { closeIdleUploads, freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
@@ -67,6 +68,7 @@ export interface UploadDeps extends AdmissionDeps {
  * updates.
  */
 export class UploadService {
+  readonly gate: UploadGate = new UploadGate(({ id }) => this.#writer.state.pending.has(id));
   readonly #verifier: Verifier;
   readonly #currentDeps: () => UploadDeps;
   /**
@@ -109,8 +111,13 @@ export class UploadService {
     Result<{ readonly id: Digest; readonly state: "needs-changes" | "open" | "ordered" }>
   > {
     const update = readUpdate(wire, this.#groups, this.#verifier);
-    if (!update.ok) return update;
-    const { id, record } = update.value;
+    return update.ok
+      ? this.gate.scan(update.value, () => this.#openVerified(update.value))
+      : update;
+  }
+
+  async #openVerified(update: SignedUpdate): ReturnType<UploadService["open"]> {
+    const { id, record } = update;
     if (this.#writer.hasOutcome(id)) return ok({ id, state: "ordered" });
     const { digest, bytes } = record.changes;
     if ((this.#blobs.size(digest) ?? bytes) !== bytes)
@@ -123,7 +130,7 @@ export class UploadService {
     if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted))
       return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
     const upload: OpenUpload = {
-      update: update.value,
+      update,
       blobs: this.#open.get(id)?.blobs,
       completeUntil: 0,
       activeMs: performance.now(),
@@ -225,6 +232,12 @@ export class UploadService {
     return ok(upload);
   }
 
+  /** Names the change list of an open upload. */
+  changesOf(id: Digest): Result<UpdateRecord["changes"]> {
+    const upload = this.find(id);
+    return upload.ok ? ok(upload.value.update.record.changes) : upload;
+  }
+
   async putChanges(
     id: Digest,
     content: AsyncIterable<Uint8Array>,
@@ -236,11 +249,11 @@ export class UploadService {
       return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
       const expected = { changes, tree, owner: ownerOf(upload.value) };
-      const sizes = await transferring(upload.value, () =>
+      const sizes = await this.gate.transfer(upload.value, () =>
         receiveChanges(expected, content, this.#currentDeps()),
       );
       if (!sizes.ok) return sizes;
-      await this.#learnBlobs(upload.value, sizes.value);
+      await this.#learnBlobs(upload.value, upload.value.blobs ?? sizes.value);
     } finally {
       this.#listQuota.release(publisher, changes.bytes);
     }
@@ -259,7 +272,9 @@ export class UploadService {
     if (!upload.ok) return upload;
     const { blobs = [], completeUntil: from } = upload.value;
     const options = { from, limit };
-    const { missing, completeUntil } = await runInSlices(missingBlobs(this.#blobs, blobs, options));
+    const { missing, completeUntil } = await this.gate.scan(upload.value.update, () =>
+      runInSlices(missingBlobs(this.#blobs, blobs, options)),
+    );
     upload.value.completeUntil = completeUntil;
     return ok(Array.from(missing, ([digest, size]) => ({ digest, size })));
   }
@@ -269,9 +284,10 @@ export class UploadService {
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly stored: number }>> {
     const upload = this.find(id);
-    return upload.ok
-      ? transferring(upload.value, () => receiveBlobs(upload.value, content, this.#blobs))
-      : upload;
+    if (!upload.ok) return upload;
+    if (upload.value.blobs === undefined)
+      return fail("NOT_NAMED", "the change list has not been uploaded");
+    return this.gate.transfer(upload.value, () => receiveBlobs(upload.value, content, this.#blobs));
   }
 
   async putLarge(
@@ -294,7 +310,9 @@ export class UploadService {
       base === undefined
         ? this.#currentDeps().intake.putLarge(blob, content)
         : putSpliced(this.#blobs, { ...blob, splice: base }, content);
-    return catchUploadErrors(async () => ok({ complete: await transferring(upload.value, put) }));
+    return this.gate.transfer(upload.value, () =>
+      catchUploadErrors(async () => ok({ complete: await put() })),
+    );
   }
 
   async offset(id: Digest, digest: Digest): Promise<Result<number>> {
@@ -311,7 +329,9 @@ export class UploadService {
     if (isRepeated || this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
     const upload = this.find(id);
     if (!upload.ok) return upload;
-    const fault = await this.#checkComplete(upload.value);
+    const fault = await this.gate.scan(upload.value.update, () =>
+      this.#checkComplete(upload.value),
+    );
     if (fault !== undefined) {
       upload.value.completeUntil = 0;
       return fault;
@@ -407,6 +427,7 @@ async function receiveBlobs(
   content: AsyncIterable<Uint8Array>,
   blobs: BlobStore,
 ): Promise<Result<{ readonly stored: number }>> {
+  const blobCount = upload.blobs?.size ?? 0;
   let stored = 0;
   let batch: { digest: Digest; bytes: Uint8Array }[] = [];
   let bytes = 0;
@@ -418,8 +439,9 @@ async function receiveBlobs(
           `the update names no blob ${item.digest} of ${item.bytes.length} bytes`,
         );
       }
+      if (++stored > blobCount)
+        return fail("NOT_NAMED", "the request has more items than the update has blobs");
       batch.push(item);
-      stored++;
       bytes += item.bytes.length + blobOverheadBytes;
       if (bytes < limits.uploadBatchBytes) continue;
       await blobs.putSmall(batch);

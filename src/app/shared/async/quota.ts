@@ -1,7 +1,7 @@
 /** A budget that several owners share, with one limit for each owner (`own`) and one for their total (`all`). */
 export class Quota<Owner> {
   readonly #max: { readonly own: number; readonly all: number };
-  /** Bound: the publishers whose change lists are being received; an entry is removed when its upload ends. */
+  /** Bound: the owners that hold a part; an entry is removed with its last one. */
   readonly #reserved = new Map<Owner, number>();
   #total = 0;
 

@@ -1,5 +1,5 @@
 import { compareText, type Digest, limits, type Steps } from "../../base/index.ts";
-import { type Change, sharedPrefix } from "./changes.ts";
+import { type Change, newDirectories } from "./changes.ts";
 import type { DirectoryStore } from "./directory.ts";
 import { type Entry, fingerprint, type Leaf } from "./entry.ts";
 
@@ -57,7 +57,7 @@ export function* collectingChanges(
 
 /** The length of a change's texts, and what a change list must spend on the directories that `previous` is not in. */
 function costBytes({ path, leaf }: Change, previous: string): number {
-  const directories = path.slice(sharedPrefix(previous, path)).split("/").length - 1;
+  const directories = newDirectories(previous, path);
   const target = leaf?.kind === "link" ? leaf.target : "";
   return path.length + target.length + directories * limits.bytesPerDirectoryMin;
 }

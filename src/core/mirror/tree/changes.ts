@@ -252,8 +252,7 @@ class Density {
   /** Counts the new parent directories of a path. Paths are sorted, so those below one directory are adjacent. */
   isTooDeep(path: string): boolean {
     assert(this.#previousPath < path, "the paths of a list are in ascending order");
-    for (let offset = sharedPrefix(this.#previousPath, path); offset < path.length; offset++)
-      if (path.charCodeAt(offset) === slash) this.#directories++;
+    this.#directories += newDirectories(this.#previousPath, path);
     this.#previousPath = path;
     return (
       this.#directories > allowance.directories + this.#listBytes / limits.bytesPerDirectoryMin
@@ -268,8 +267,26 @@ class Density {
   }
 }
 
+/** The number of directories that contain `path` and not `previous`. */
+export function newDirectories(previous: string, path: string): number {
+  let count = 0;
+  for (let offset = sharedPrefix(previous, path); offset < path.length; offset++)
+    if (path.charCodeAt(offset) === slash) count++;
+  return count;
+}
+
+/** The changes of a list, or the directories that it rewrites if they are more. Its execution takes memory for each. */
+export function* weighingChanges({ changes }: ChangeList): Steps<number> {
+  let directories = 0;
+  for (const [i, { path }] of changes.entries()) {
+    directories += newDirectories(changes[i - 1]?.path ?? "", path);
+    if (i % changesPerStep === changesPerStep - 1) yield changesPerStep / 4;
+  }
+  return Math.max(changes.length, directories);
+}
+
 /** The length of the common start of two paths. */
-export function sharedPrefix(a: string, b: string): number {
+function sharedPrefix(a: string, b: string): number {
   let length = 0;
   while (length < a.length && a.charCodeAt(length) === b.charCodeAt(length)) length++;
   assert(length <= b.length, "two paths share no more than the shorter one");

@@ -93,8 +93,9 @@ async function* fetchInOrder(
     if (next >= last || signal.aborted) return undefined;
     const sources = pool.distantSources;
     const isIdle = due + arrived.size === next;
-    if (sources.length === 0)
-      return isIdle && arrived.size <= ahead.min ? { chunks: ahead.min } : undefined;
+    const isCrowded = concurrent.count * ahead.min > ahead.shared;
+    if (isCrowded || sources.length === 0)
+      return isIdle ? serialShare(arrived.size, isCrowded) : undefined;
     // Downloads that began earlier may still hold a larger share.
     const free = ahead.shared - (concurrent.chunks - (next - due));
     const aheadMax = Math.max(ahead.min, Math.min(free, ahead.shared / concurrent.count));
@@ -131,4 +132,10 @@ async function* fetchInOrder(
     // A complete response ends by itself, and its connection stays open.
     if (due < last) cancel.abort();
   }
+}
+
+/** The next request of a download that sends one at a time. Among many downloads, each holds a single chunk. */
+function serialShare(waiting: number, isCrowded: boolean): { readonly chunks: number } | undefined {
+  const [waitingMax, chunks] = isCrowded ? [0, 1] : [ahead.min, ahead.min];
+  return waiting <= waitingMax ? { chunks } : undefined;
 }

@@ -1,0 +1,68 @@
+import { fail, limits, type Result } from "../../../core/base/index.ts";
+import type { SignedUpdate } from "../../../core/mirror/index.ts";
+import { FairLimiter, Quota } from "../../shared/async/index.ts";
+import type { OpenUpload } from "./upload-quota.ts";
+
+type Blobs = NonNullable<OpenUpload["blobs"]>;
+
+/** The memory of one entry in the blobs of an upload, and the least that a transfer takes. */
+const memoryBytes = { entry: 128, transferMin: 256 * 1024 };
+const scansAtOnce = 4;
+const noBlobs: Blobs = new Map();
+
+/** What one transfer may buffer. It has at most as many items as the update has blobs. */
+function bufferBytes(blobs: Blobs): number {
+  if (blobs.size > 64) return limits.uploadBatchBytes;
+  const bytes = memoryBytes.transferMin + blobs.size * Math.max(0, ...blobs.values());
+  return Math.min(limits.uploadBatchBytes, bytes);
+}
+
+/** Admits the work of all upload routes, and charges it to the publisher until it ends, even if the client has left. */
+export class UploadGate {
+  readonly #isPublic: (update: SignedUpdate) => boolean;
+  readonly #memory = new Quota<string>({
+    own: limits.uploadMemoryBytesMax,
+    all: 3 * limits.uploadMemoryBytesMax,
+  });
+  readonly #scans = new FairLimiter(scansAtOnce);
+  /** The transfers that keep the blobs of an upload in memory, and who pays for those. Bound: `#memory`. */
+  readonly #holders = new Map<Blobs, { readonly payer: string; count: number }>();
+
+  /** Anybody can replay a record that `isPublic`, so all those share one account. */
+  constructor(isPublic: (update: SignedUpdate) => boolean) {
+    this.#isPublic = isPublic;
+  }
+
+  #payerOf(update: SignedUpdate): string {
+    return this.#isPublic(update) ? "" : update.record.publisher;
+  }
+
+  /** Runs work that visits all blobs of an update, and never waits for its client. Throws BusyError. */
+  scan<T>(update: SignedUpdate, work: () => Promise<T>): Promise<T> {
+    return this.#scans.run(this.#payerOf(update), work);
+  }
+
+  /** Runs work that waits for its client. Meanwhile the upload is not idle. Error code: BUSY. */
+  async transfer<T>(upload: OpenUpload, work: () => Promise<Result<T>>): Promise<Result<T>> {
+    const { blobs = noBlobs, update } = upload;
+    const payer = this.#payerOf(update);
+    const holder = this.#holders.get(blobs) ?? { payer, count: 0 };
+    const [ownBytes, sharedBytes] = [bufferBytes(blobs), blobs.size * memoryBytes.entry];
+    if (!this.#memory.reserve(payer, ownBytes + (holder.count === 0 ? sharedBytes : 0)))
+      return fail("BUSY", "this writer is receiving too many uploads; retry later");
+    this.#holders.set(blobs, holder);
+    holder.count++;
+    upload.transfers++;
+    try {
+      return await work();
+    } finally {
+      upload.transfers--;
+      upload.activeMs = performance.now();
+      this.#memory.release(payer, ownBytes);
+      if (--holder.count === 0) {
+        this.#holders.delete(blobs);
+        this.#memory.release(holder.payer, sharedBytes);
+      }
+    }
+  }
+}
