@@ -266,7 +266,7 @@ export class DagParticipant implements Consensus {
         return void this.#step.effects.push({
           type: "serve-records",
           peer,
-          names: message.refs.map(nameOf),
+          names: message.refs.filter((ref) => !this.#dag.blocks.isMisnamed(ref)).map(nameOf),
         });
       case "blocks":
         return this.#applyAll(peer, this.#intake.onFetched(peer, message.wires), nowMs);

@@ -11,6 +11,11 @@ export interface SuspendedBlock {
   readonly causes: Set<Author>;
 }
 
+/** The memory of a decoded segment, besides its bytes. */
+const segmentBytes = 256;
+const memoryOf = ({ wire, segments }: VerifiedBlock): number =>
+  wire.length + segments.length * segmentBytes;
+
 /** The blocks charged to one writer. */
 interface Usage {
   readonly blocks: Set<SuspendedBlock>;
@@ -50,7 +55,7 @@ export class SuspensionQuotas {
     for (const cause of newCauses) {
       const usage = this.#usage.get(cause) ?? { blocks: new Set<SuspendedBlock>(), bytes: 0 };
       usage.blocks.add(suspended);
-      usage.bytes += suspended.block.wire.length;
+      usage.bytes += memoryOf(suspended.block);
       suspended.causes.add(cause);
       this.#usage.set(cause, usage);
     }
@@ -62,7 +67,7 @@ export class SuspensionQuotas {
     const usage = this.#usage.get(cause);
     if (usage === undefined || !suspended.causes.delete(cause)) return;
     usage.blocks.delete(suspended);
-    usage.bytes -= suspended.block.wire.length;
+    usage.bytes -= memoryOf(suspended.block);
     assert(usage.bytes > 0 === usage.blocks.size > 0, "a quota counts the bytes of its blocks");
     if (usage.blocks.size === 0) this.#usage.delete(cause);
   }

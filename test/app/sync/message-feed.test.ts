@@ -6,9 +6,9 @@ import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { messageKinds } from "../../../src/core/mirror/index.ts";
 
 /** A host that executed ten messages of one batch. `isComing`: whether it still fetches history. */
-function hostWith(isBackfilling: boolean) {
+function hostWith(isBackfilling: boolean, times = 1) {
   const messages = Array.from({ length: 10 }, (_, i) => Buffer.from([i]));
-  const segments = [segmentOf(messageKinds.application, messages)];
+  const segments = Array(times).fill(segmentOf(messageKinds.application, messages));
   let isStored = false;
   const store = {
     past: { isBackfilling },
@@ -19,7 +19,7 @@ function hostWith(isBackfilling: boolean) {
     appended: () => new Uint8Array(0),
   };
   const notifier = new Notifier();
-  const feed = new MessageFeed({ store, archive, notifier, next: 10 } as never);
+  const feed = new MessageFeed({ store, archive, notifier, next: 10 * times } as never);
   const arrive = (): void => {
     isStored = true;
     notifier.notify();
@@ -51,4 +51,20 @@ test("a reader of a batch that is still being fetched gets one empty frame and w
   const { first, segments } = frame.value;
   assert.deepEqual([first, segments.flatMap(({ data }) => [...data])], [3, [3, 4, 5, 6, 7, 8, 9]]);
   await tail.value.return(undefined);
+});
+
+test("a commit with many segments arrives in several frames", async () => {
+  const { feed, arrive } = hostWith(false, 5000);
+  arrive();
+  const tail = await feed.tail(3, signal);
+  assert.ok(tail.ok);
+  for (const expected of [
+    [3, 0],
+    [3, 4096],
+    [40_960, 904],
+  ]) {
+    const { value }: IteratorResult<{ first: number; segments: readonly unknown[] }> =
+      await tail.value.next();
+    assert.deepEqual([value.first, value.segments.length], expected);
+  }
 });

@@ -18,6 +18,7 @@ import {
 } from "../../../src/core/dag/index.ts";
 import { linearize } from "../../../src/core/dag/linearize.ts";
 import { SuspendedBlocks } from "../../../src/core/dag/suspended-blocks.ts";
+import { SuspensionQuotas } from "../../../src/core/dag/suspension-quotas.ts";
 import type { HostInput } from "../../../src/core/replica/index.ts";
 import {
   configOf,
@@ -425,4 +426,11 @@ test("a peer with costly frames gets one time slice of an iteration", () => {
     if ("peer" in input && input.peer === 0) costly++;
     else cheap++;
   assert.deepEqual([costly, cheap], [3, 20]);
+});
+
+test("a quota counts the decoded segments of a suspended block", () => {
+  const quotas = new SuspensionQuotas({ blocks: 100, bytes: 2 ** 20 });
+  const block = { wire: new Uint8Array(1), segments: Array(limits.segmentsMax) };
+  quotas.charge({ block, causes: new Set() } as never, new Set([Author(0)]));
+  assert.ok(quotas.fullness > 1);
 });

@@ -7,7 +7,7 @@ import {
   planOf,
   World,
 } from "../../../sim/index.ts";
-import { Author, limits } from "../../../src/core/base/index.ts";
+import { Author, type Digest, limits, Round } from "../../../src/core/base/index.ts";
 import { decode, encode, type Value } from "../../../src/core/codec/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import {
@@ -153,6 +153,21 @@ describe("the links of a writer", () => {
     }
     assert.ok(isSigning, "a false claim does not stop the host for ever");
     assert.ok((asked.get(1) ?? 0) >= 2, "the host asks more than once");
+  });
+
+  test("a block is not served under the name of another author", () => {
+    for (const peer of [1, 2, 3]) up(peer);
+    for (const peer of [1, 2, 3]) says(peer, hello);
+    submit();
+    const [name] = records.flatMap((one) => (one.type === "log" ? (one.record.name ?? []) : []));
+    assert.ok(name);
+    const refs = [0, 2].map((author) => ({
+      round: Round(name.place),
+      author: Author(author),
+      digest: name.digest as Digest,
+    }));
+    const served = says(1, { type: "fetch", refs }).find((one) => one.type === "serve-records");
+    assert.deepEqual(served?.names, [name]);
   });
 
   test("a host that signed since its start ignores claims of a peer to be far ahead", () => {

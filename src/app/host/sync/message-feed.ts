@@ -2,6 +2,7 @@ import {
   BoundedMap,
   type Digest,
   fail,
+  limits,
   ok,
   type PublicKey,
   type Result,
@@ -211,7 +212,7 @@ export class MessageFeed {
         await this.#notifier.next(1000);
         continue;
       }
-      yield { first: next, segments: dropMessages(entry.segments, next - entry.first) };
+      yield* tailFrames(next, dropMessages(entry.segments, next - entry.first));
       next = entry.first + entry.count;
       sentBytes += bytesOf(entry.segments);
     }
@@ -287,4 +288,13 @@ function dropMessages(segments: readonly Segment[], count: number): readonly Seg
     toDrop = Math.max(0, toDrop - segmentCount);
   }
   return remaining;
+}
+
+/** Cuts the segments of a commit into frames that a client can decode. */
+function* tailFrames(from: number, all: readonly Segment[]): Generator<TailFrame> {
+  for (let [i, first] = [0, from]; i < all.length; i += limits.segmentsMax) {
+    const segments = all.slice(i, i + limits.segmentsMax);
+    yield { first, segments };
+    first += segments.reduce((sum, segment) => sum + messageCount(segment), 0);
+  }
 }
