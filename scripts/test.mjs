@@ -134,6 +134,10 @@ function together(files, scope) {
       // A process can hang forever if its last test ends while V8 still compiles some of it (nodejs/node#54918).
       lines.push('import { after } from "node:test";\n');
       lines.push("after(() => new Promise((done) => setTimeout(done, 300)));\n");
+      // A mocked clock that outlasts its test can hang the later files of the process.
+      lines.push(
+        'after(() => { if (Date.now.mock || performance.now.mock) throw new Error("a clock stays mocked"); });\n',
+      );
       writeFileSync(path, lines.join(""));
       return path;
     });

@@ -7,6 +7,7 @@ import { ShareKeeper } from "../../../src/app/host/embargo/index.ts";
 import { defined, limits, toHex } from "../../../src/core/base/index.ts";
 import { messageKinds } from "../../../src/core/mirror/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
+import { setClock } from "../../support/clocks.ts";
 import { embargoed, hourMs, Mirror, startMs } from "../../support/mirror/embargo-mirror.ts";
 
 test("a writer reveals no share before its own clock agrees with order time", async (t) => {
@@ -22,7 +23,7 @@ test("a writer reveals no share before its own clock agrees with order time", as
 
   const submittedAt = (nowMs: number): Promise<readonly number[]> =>
     new Promise((resolve) => {
-      t.mock.method(Date, "now", () => nowMs);
+      setClock(t, Date, () => nowMs);
       const [kinds, stop] = [[] as number[], new AbortController()];
       const until = async (): Promise<void> => {
         stop.abort();

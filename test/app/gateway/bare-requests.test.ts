@@ -8,6 +8,7 @@ import fc from "fast-check";
 import type { FastifyInstance } from "fastify";
 import { configureServer, listenOn, treeRoutes } from "../../../src/app/host/gateway/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
+import { setClock } from "../../support/clocks.ts";
 import { MemoryHost } from "../../support/mirror/memory-host.ts";
 import { draws, whenAll } from "../../support/scope.ts";
 import { until } from "../../support/until.ts";
@@ -92,7 +93,7 @@ describe("requests that are answered on the bare socket", () => {
   test("have the date of their second", async (t) => {
     const { client } = await connection();
     let nowMs = 0;
-    t.mock.method(Date, "now", () => nowMs);
+    setClock(t, Date, () => nowMs);
     for (const day of ["Mon, 04 Jan 2027 10:00:00 GMT", "Mon, 04 Jan 2027 10:00:01 GMT"]) {
       nowMs = Date.parse(day) + 999;
       client.write(hot);

@@ -15,6 +15,7 @@ import {
 import { type Digest, limits } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, type Entry } from "../../../src/core/mirror/index.ts";
+import { setClock } from "../../support/clocks.ts";
 import { MemoryHost } from "../../support/mirror/memory-host.ts";
 import { draws, whenAll } from "../../support/scope.ts";
 
@@ -39,7 +40,7 @@ const timeless = (responses: Buffer): string =>
 
 async function serve(t: TestContext, change: (host: TreeHost) => Partial<TreeHost> = () => ({})) {
   // The server always has time to spare, however busy the machine is.
-  t.mock.method(performance, "now", () => 0);
+  setClock(t, performance, () => 0);
   const files = {
     "d/a~1.deb": "first",
     "d/page.html": "second",

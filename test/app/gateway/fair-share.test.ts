@@ -7,6 +7,7 @@ import type { FastifyInstance, FastifyRequest } from "fastify";
 import { accountabilityRoutes } from "../../../src/app/host/accountability/index.ts";
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
 import { limits, ok } from "../../../src/core/base/index.ts";
+import { setClock } from "../../support/clocks.ts";
 import { whenAll } from "../../support/scope.ts";
 
 /** A server behind a trusted proxy on loopback. Each request to `/work/NAME` takes a whole time slice of a false clock. */
@@ -18,7 +19,7 @@ class Gateway {
   #port = 0;
 
   constructor(t: TestContext) {
-    t.mock.method(performance, "now", () => this.nowMs);
+    setClock(t, performance, () => this.nowMs);
     this.server.all("/work/:name", async (request: FastifyRequest) => {
       // Real handlers, too, do most of their work after an await.
       await Promise.resolve();

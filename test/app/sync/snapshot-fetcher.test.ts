@@ -20,6 +20,7 @@ test("a transfer continues after stored pieces, however long it took to verify t
       if (found !== undefined) nowMs += 20_000;
       return found;
     },
+    syncPiece: async () => undefined,
     put: async ({ digest }: { readonly digest: never }, bytes: Uint8Array) =>
       void stored.set(digest, bytes),
   };
