@@ -175,6 +175,14 @@ test("retired identifiers are gone from src", () => {
   assert.deepEqual(found, []);
 });
 
+test("src never calls the method of Node that leaks a peer's certificate chain", () => {
+  const callers = sources("src").filter(([, text]) => text.includes(".getPeerX509Certificate("));
+  assert.deepEqual(
+    callers.map(([path]) => path),
+    [],
+  );
+});
+
 test("no parameter in src is named `of`", () => {
   const found = findInSource(
     (node) => ts.isParameter(node) && ts.isIdentifier(node.name) && node.name.text === "of",

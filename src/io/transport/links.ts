@@ -1,4 +1,4 @@
-import type { KeyObject } from "node:crypto";
+import { type KeyObject, X509Certificate } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createConnection, type Socket } from "node:net";
 import { connect, createServer, type Server, type TLSSocket } from "node:tls";
@@ -343,10 +343,15 @@ function peerIdentity(socket: TLSSocket): {
   readonly key: PublicKey | undefined;
   readonly release: string | undefined;
 } {
-  const certificate = socket.getPeerX509Certificate();
-  if (certificate === undefined) return { key: undefined, release: undefined };
-  const release = /^O=release ([\w.+-]{1,32})$/m.exec(certificate.subject)?.[1];
-  return { key: rawPublicKey(certificate.publicKey), release };
+  try {
+    // Node's `getPeerX509Certificate` leaks the rest of the chain, whose size an outsider chooses.
+    const certificate = new X509Certificate(socket.getPeerCertificate().raw);
+    const release = /^O=release ([\w.+-]{1,32})$/m.exec(certificate.subject)?.[1];
+    return { key: rawPublicKey(certificate.publicKey), release };
+  } catch {
+    // It has sent no certificate, or an unreadable one.
+    return { key: undefined, release: undefined };
+  }
 }
 
 /** Returns the raw Ed25519 key of a peer's certificate; `undefined` for other kinds of keys. */

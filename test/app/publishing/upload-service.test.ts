@@ -132,11 +132,21 @@ test("an abandoned upload gives up its content only when space is short", async 
 
 test("a request cannot repeat an empty blob", async (t) => {
   const digest = sha256(Buffer.alloc(0));
-  const writer = { state: initialState(network) };
+  const writer = { state: initialState(network), hasOutcome: () => false };
   const service = new UploadService(verifier, () => ({ writer }) as never);
   const value = { update: { record: {} }, blobs: new Map([[digest, 0]]) };
   t.mock.method(service, "find", () => ({ ok: true, value }));
   const body = Buffer.from(`${digest}00000000`.repeat(2), "hex");
   const stored = await service.putBlobs(digest, Readable.from([body]));
   assert.equal(stored.ok || stored.error.code, "NOT_NAMED");
+});
+
+test("a publisher does not pay for requests with a record that is ordered, and so public", () => {
+  const writer = {
+    state: { pending: new Set(["pending"]) },
+    hasOutcome: (id: string) => id === "finished",
+  };
+  const { gate } = new UploadService(verifier, () => ({ writer }) as never);
+  const payerOf = (id: string) => gate.payerOf({ id, record: { publisher: "alice" } } as never);
+  assert.deepEqual(["new", "pending", "finished"].map(payerOf), ["alice", "", ""]);
 });

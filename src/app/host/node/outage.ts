@@ -32,7 +32,7 @@ export function outageRule({
       log.warn(
         { sources: failed },
         isWriter
-          ? "content: waiting for writers that fail to send it; run smalti fsck there"
+          ? "content: waiting for writers that fail to send it; on those hosts, run: smalti fsck"
           : "content: all sources fail; fetch any skipped old files later with: smalti fsck --repair",
       );
     return isOutage && (isWriter || rounds < readerRoundsMax);

@@ -33,19 +33,19 @@ export class UploadGate {
     this.#isPublic = isPublic;
   }
 
-  #payerOf(update: SignedUpdate): string {
+  payerOf(update: SignedUpdate): string {
     return this.#isPublic(update) ? "" : update.record.publisher;
   }
 
   /** Runs work that visits all blobs of an update, and never waits for its client. Throws BusyError. */
   scan<T>(update: SignedUpdate, work: () => Promise<T>): Promise<T> {
-    return this.#scans.run(this.#payerOf(update), work);
+    return this.#scans.run(this.payerOf(update), work);
   }
 
   /** Runs work that waits for its client. Meanwhile the upload is not idle. Error code: BUSY. */
   async transfer<T>(upload: OpenUpload, work: () => Promise<Result<T>>): Promise<Result<T>> {
     const { blobs = noBlobs, update } = upload;
-    const payer = this.#payerOf(update);
+    const payer = this.payerOf(update);
     const holder = this.#holders.get(blobs) ?? { payer, count: 0 };
     const [ownBytes, sharedBytes] = [bufferBytes(blobs), blobs.size * memoryBytes.entry];
     if (!this.#memory.reserve(payer, ownBytes + (holder.count === 0 ? sharedBytes : 0)))

@@ -5,7 +5,6 @@ import {
   hasRule,
   limits,
   ok,
-  type PublicKey,
   type Result,
 } from "../../../core/base/index.ts";
 import { type Network, supportsEmbargoes } from "../../../core/committee/index.ts";
@@ -68,7 +67,7 @@ export interface UploadDeps extends AdmissionDeps {
  * updates.
  */
 export class UploadService {
-  readonly gate: UploadGate = new UploadGate(({ id }) => this.#writer.state.pending.has(id));
+  readonly gate: UploadGate = new UploadGate(({ id }) => this.#isOrdered(id));
   readonly #verifier: Verifier;
   readonly #currentDeps: () => UploadDeps;
   /**
@@ -76,7 +75,7 @@ export class UploadService {
    * publisher with the most slots loses an upload.
    */
   readonly #open = new Map<Digest, OpenUpload>();
-  readonly #listQuota = new Quota<PublicKey>(receivedMax);
+  readonly #listQuota = new Quota<string>(receivedMax);
   /**
    * Submitted updates that are not ordered yet. Bound: `slotsMax` slots together with `#open`; removed once ordered. If
    * they fill all slots, further uploads get 503.
@@ -244,8 +243,9 @@ export class UploadService {
   ): Promise<Result<{ readonly blobs: number }>> {
     const upload = this.find(id);
     if (!upload.ok) return upload;
-    const { publisher, changes, tree } = upload.value.update.record;
-    if (!this.#listQuota.reserve(publisher, changes.bytes))
+    const { changes, tree } = upload.value.update.record;
+    const payer = this.gate.payerOf(upload.value.update);
+    if (!this.#listQuota.reserve(payer, changes.bytes))
       return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
       const expected = { changes, tree, owner: ownerOf(upload.value) };
@@ -255,7 +255,7 @@ export class UploadService {
       if (!sizes.ok) return sizes;
       await this.#learnBlobs(upload.value, upload.value.blobs ?? sizes.value);
     } finally {
-      this.#listQuota.release(publisher, changes.bytes);
+      this.#listQuota.release(payer, changes.bytes);
     }
     this.#currentDeps().renewLease(upload.value.update);
     freeUploadSlot(this.#open, this.#submitted);
@@ -374,10 +374,11 @@ export class UploadService {
 
   /** Forgets submitted updates that have been ordered. */
   #forgetOrdered(): void {
-    for (const id of this.#submitted.keys()) {
-      const isOrdered = this.#writer.hasOutcome(id) || this.#writer.state.pending.has(id);
-      if (isOrdered) this.#submitted.delete(id);
-    }
+    for (const id of this.#submitted.keys()) if (this.#isOrdered(id)) this.#submitted.delete(id);
+  }
+
+  #isOrdered(id: Digest): boolean {
+    return this.#writer.hasOutcome(id) || this.#writer.state.pending.has(id);
   }
 
   /** Whether a blob belongs to an open upload or a submitted update. Garbage collection must keep it. */
