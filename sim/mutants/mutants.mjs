@@ -1009,9 +1009,10 @@ export const mutants = [
   },
   {
     file: "core/broadcast/block-synchroniser.js",
-    find: "Math.min((this.#outstanding.get(peer) ?? 0) + 1, outstandingMax)",
-    put: "(this.#outstanding.get(peer) ?? 0) + 1",
-    says: "answers are owed for ever",
+    find: "(this.#outstanding.get(peer) ?? 0) + 1",
+    put: "Math.min((this.#outstanding.get(peer) ?? 0) + 1, 64)",
+    says: "a slow peer is blamed for its responses",
+    test: "core/replica/outstanding",
   },
   {
     file: "io/transport/links.js",

@@ -32,7 +32,7 @@ const main = realpathSync(process.argv[1] ?? "");
 const docs = join(dirname(main), "../../docs");
 const sample = existsSync(docs) ? docs : dirname(main);
 const tree = "docs";
-const timeoutMs = 20_000;
+const timeoutMs = 60_000;
 
 /** Runs a network on this machine and shows which faults it tolerates. Throws DEMO_FAILED if a step fails. */
 class Demo {

@@ -18,8 +18,8 @@ export class AntiEntropy {
   readonly #responseLimiter = new KeyedRateLimiter<Author>(responseRate);
   #lastRequestMs = Number.NEGATIVE_INFINITY;
   #lastPeer: Author | undefined;
-  /** Peers with an outstanding request. Bound: the writers; a response or a lost link removes one. */
-  readonly #outstanding = new Set<Author>();
+  /** Peer → its outstanding requests. Bound: one counter per writer. */
+  readonly #outstanding = new Map<Author, number>();
 
   /** Returns the peer to send a request to now, if any. Called after every input. */
   next(
@@ -39,7 +39,7 @@ export class AntiEntropy {
     const peers = [...state.reachable].sort((a, b) => a - b);
     const last = this.#lastPeer ?? -1;
     this.#lastPeer = peers.find((peer) => peer > last) ?? defined(peers[0], "a reachable peer");
-    this.#outstanding.add(this.#lastPeer);
+    this.#outstanding.set(this.#lastPeer, (this.#outstanding.get(this.#lastPeer) ?? 0) + 1);
     return this.#lastPeer;
   }
 
@@ -56,7 +56,9 @@ export class AntiEntropy {
 
   /** Records a response. Returns whether a request to `peer` was outstanding. */
   onResponse(peer: Author): boolean {
-    return this.#outstanding.delete(peer);
+    const outstanding = this.#outstanding.get(peer) ?? 0;
+    this.#outstanding.set(peer, Math.max(0, outstanding - 1));
+    return outstanding > 0;
   }
 
   forget(peer: Author): void {

@@ -4,9 +4,6 @@ import { Fetcher, type RetryMs } from "./fetcher.ts";
 /** Minimum time until the next check for missing records, milliseconds. */
 const minWaitMs = 20;
 
-/** Limit on the outstanding requests to one peer. Older requests are forgotten. */
-const outstandingMax = 64;
-
 /**
  * The block synchroniser: requests the records that a consensus algorithm lacks, first from the peer that referenced
  * them, then from others. `Name` is the algorithm's identifier for a record.
@@ -19,11 +16,11 @@ export class BlockSynchroniser<Name> {
    * Missing record → the last peer that referenced it. Bound: the missing records; {@link requests} removes all others.
    */
   readonly #referrers = new Map<string, Author>();
-  /** Peer → its outstanding direct requests. Bound: one counter per writer, up to `outstandingMax` (64). */
+  /** Peer → its outstanding direct requests, all of them: a cap would blame honest responses. Bound: one counter per writer. */
   readonly #outstanding = new Map<Author, number>();
   /** Number of requests that were broadcast. Each peer may respond to each of them once. */
   #broadcastRequests = 0;
-  /** Peer → how many broadcast requests it has responded to, or that have expired. Bound: one counter per writer. */
+  /** Peer → how many broadcast requests it has responded to, or that a lost link has voided. Bound: one counter per writer. */
   readonly #broadcastResponses = new Map<Author, number>();
   #isDirty = false;
 
@@ -90,7 +87,7 @@ export class BlockSynchroniser<Name> {
     );
     assert(requests.length <= reachable.size, "a peer gets one request at a time");
     for (const { peer } of requests)
-      this.#outstanding.set(peer, Math.min((this.#outstanding.get(peer) ?? 0) + 1, outstandingMax));
+      this.#outstanding.set(peer, (this.#outstanding.get(peer) ?? 0) + 1);
     return requests.map(({ peer, keys }) => ({
       peer,
       names: keys.flatMap((key) => names.get(key) ?? []),
@@ -111,13 +108,9 @@ export class BlockSynchroniser<Name> {
   /** Records a response. Returns whether a request to `peer` was outstanding. */
   settleRequest(peer: Author): boolean {
     const outstanding = this.#outstanding.get(peer) ?? 0;
-    assert(outstanding <= outstandingMax, "the outstanding requests to a peer are bounded");
     if (outstanding > 0) this.#outstanding.set(peer, outstanding - 1);
     if (outstanding > 0) return true;
-    const responses = Math.max(
-      this.#broadcastResponses.get(peer) ?? 0,
-      this.#broadcastRequests - outstandingMax,
-    );
+    const responses = this.#broadcastResponses.get(peer) ?? 0;
     assert(responses <= this.#broadcastRequests, "no peer has more responses than requests");
     if (responses >= this.#broadcastRequests) return false;
     this.#broadcastResponses.set(peer, responses + 1);

@@ -2,13 +2,15 @@ import { assert, defined } from "../base/index.ts";
 import type { AcceptedBatch, Segment, Submission } from "../consensus/index.ts";
 
 /**
- * Submissions of this host that are not ordered yet. Those left over when an epoch ends are submitted again in the next
+ * Submissions of this host that are not executed yet. Those left over when an epoch ends are submitted again in the next
  * one. The consensus algorithm gets tickets from this class, because the submitters' own are not unique: all
  * submissions that no caller waits for share ticket 0.
  */
 export class OutstandingSubmissions {
-  /** Bound: `pendingPayloadBytesMax`, plus the blocks in flight; ordering removes them. */
+  /** Bound: `pendingPayloadBytesMax`, plus the blocks in flight or queued for execution, which removes them. */
   readonly #open = new Map<number, { readonly ticket: number; readonly segment: Segment }>();
+  /** Batch → its tickets. It is void if an earlier one ends the epoch. Bound: the queue of execution. */
+  readonly #queued = new Map<number, readonly number[]>();
   #next = 1;
 
   /** Records a submission. Returns it with the ticket for the consensus algorithm. */
@@ -19,24 +21,39 @@ export class OutstandingSubmissions {
     return { ticket: ownTicket, segment };
   }
 
-  /** Removes the submissions that a batch ordered. Returns the batch with the tickets of their submitters. */
+  /** Notes the submissions that a batch ordered. Returns the batch with the tickets of their submitters. */
   ordered(batch: AcceptedBatch): AcceptedBatch {
     if (batch.payloads.every(({ tickets }) => tickets.length === 0)) return batch;
     const areComplete = batch.payloads.every(
       ({ tickets, segments }) => tickets.length === 0 || tickets.length === segments.length,
     );
     assert(areComplete, "an own payload has a ticket for each segment");
+    this.#queued.set(
+      batch.index,
+      batch.payloads.flatMap(({ tickets }) => tickets),
+    );
     const payloads = batch.payloads.map((payload) => ({
       ...payload,
-      tickets: payload.tickets.map((ownTicket) => (ownTicket === 0 ? 0 : this.#settle(ownTicket))),
+      tickets: payload.tickets.map((ownTicket) =>
+        ownTicket === 0 ? 0 : this.#ticketOf(ownTicket),
+      ),
     }));
     return { ...batch, payloads };
   }
 
-  #settle(ownTicket: number): number {
-    const { ticket } = defined(this.#open.get(ownTicket), "the submission of a ticket");
-    this.#open.delete(ownTicket);
-    return ticket;
+  #ticketOf(ownTicket: number): number {
+    return defined(this.#open.get(ownTicket), "the submission of a ticket").ticket;
+  }
+
+  /** Removes the submissions of a batch. */
+  executed(index: number): void {
+    for (const ownTicket of this.#queued.get(index) ?? []) this.#open.delete(ownTicket);
+    this.#queued.delete(index);
+  }
+
+  get unordered(): readonly Submission[] {
+    const queued = new Set([...this.#queued.values()].flat());
+    return [...this.#open].flatMap(([ownTicket, one]) => (queued.has(ownTicket) ? [] : one));
   }
 
   /** Oldest first. */

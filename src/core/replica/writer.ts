@@ -88,9 +88,14 @@ export class WriterHost {
     });
   }
 
-  /** Submissions of this host that are not ordered yet. If the epoch has ended, the next one orders them. */
+  /** Submissions of this host that are not executed yet. If the epoch has ended, the next one orders them. */
   get outstanding(): readonly Submission[] {
     return this.#outstanding.open;
+  }
+
+  /** Those of them that are not ordered either. */
+  get unordered(): readonly Submission[] {
+    return this.#outstanding.unordered;
   }
 
   /** This host's opinions and proofs; `undefined` before the first step. */
@@ -203,6 +208,9 @@ export class WriterHost {
         return void this.#step.records.push(effect);
       case "accepted":
         return void this.#step.effects.push(this.#accepted(effect));
+      case "executed":
+        this.#outstanding.executed(effect.commit);
+        return void this.#step.effects.push(effect);
       case "mirror":
         if (effect.event.type === "false-share")
           this.#onMisbehaviour({ kind: "false-share", message: effect.event.message });

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 import { HostLoop, type LoopClock } from "../../../src/app/host/loop/index.ts";
 import type { HostStore } from "../../../src/app/host/store/host-store.ts";
@@ -125,4 +126,33 @@ test("a caller that waits for an input continues after the sync, and learns if t
   events.push(String(await loop.pushAndWait({ type: "start" })));
   events.push(String(await loop.pushAndWait({ type: "start" })));
   assert.deepEqual(events, ["synced", "true", "false", "false"]);
+});
+
+test("what is read from the machine waits for the running sync, and never leaves if that fails", async () => {
+  const [clock, disk] = [new Clock(), new EventEmitter()];
+  const loop = new HostLoop({
+    host: { step: () => ({ records: [{ type: "guard", place: 1 }], effects: [] }) } as never,
+    store: { append: () => undefined, sync: () => once(disk, "synced") } as never,
+    clock,
+    perform: () => undefined,
+    onFatal: async () => undefined,
+  });
+  const state = () =>
+    Promise.race([
+      loop.whenDurable().then(
+        () => "durable",
+        () => "lost",
+      ),
+      clock.pass(0),
+    ]);
+  for (const [event, expected] of [
+    ["synced", "durable"],
+    ["error", "lost"],
+  ] as const) {
+    loop.push({ type: "tick" });
+    await clock.pass(0);
+    assert.equal(await state(), undefined);
+    disk.emit(event, new Error("EIO"));
+    assert.equal(await state(), expected);
+  }
 });

@@ -85,6 +85,8 @@ export class HostLoop<
   #isRunning = false;
   #isStopped = false;
   #idle: Promise<void> = Promise.resolve();
+  /** The running or last iteration. It stays rejected after a failure. */
+  #iteration: Promise<void> = Promise.resolve();
 
   constructor(options: {
     readonly host: LoopHost<Input, Effect>;
@@ -129,6 +131,14 @@ export class HostLoop<
     });
   }
 
+  /**
+   * Resolves once all that the state machine has signed so far is durable; rejects if it never will be. Whatever is read
+   * from the machine, instead of arriving as an effect, must wait for this before it leaves the host.
+   */
+  whenDurable(): Promise<void> {
+    return this.#iteration;
+  }
+
   #settle(inputs: Iterable<Input>, isDurable: boolean): void {
     if (this.#awaited.size === 0) return;
     for (const input of inputs) {
@@ -162,7 +172,8 @@ export class HostLoop<
       while (!this.#inbox.isEmpty && !this.#isStopped) {
         // Inputs that arrive together are stepped together and share one sync.
         await this.#clock.arrived();
-        await this.#runIteration();
+        this.#iteration = this.#runIteration();
+        await this.#iteration;
       }
     } catch (error) {
       this.#isStopped = true;

@@ -62,7 +62,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
     health: new HealthMonitor(epoch, use),
     pending: (id) => pendingReport(epoch, id),
     follow: (after, wait) => follow.after(after, wait),
-    commitHeaders: (after) => follow.commitHeaders(after, writer?.newest()),
+    commitHeaders: async (after) => follow.commitHeaders(after, await writer?.newest()),
     settled: async (id, wait) => {
       const isCertified = (): boolean => {
         // A client whose update lacks approvals is told so at once.

@@ -199,8 +199,10 @@ export class Writer implements WriterRole, UploadWriter, Service {
   }
 
   /** The newest records, in the form in which the consensus algorithm sends them to others. */
-  newest(): ReturnType<WriterHost["newest"]> {
-    return this.#machine.newest();
+  async newest(): Promise<ReturnType<WriterHost["newest"]>> {
+    const records = this.#machine.newest();
+    await this.#loop.whenDurable();
+    return records;
   }
 
   /** What this host found when it checked the source of an update. */
@@ -221,7 +223,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
 
   /** This host's submissions that consensus has not ordered yet. */
   get unordered(): readonly Submission[] {
-    return this.#machine.outstanding;
+    return this.#machine.unordered;
   }
 
   async pushDurably(input: HostInput): Promise<Result<void>> {
@@ -276,6 +278,8 @@ export class Writer implements WriterRole, UploadWriter, Service {
     const { store, metrics, log } = this.#storage;
     try {
       const response = await store.answer(effect, (name) => this.#machine.recent(name));
+      // A peer can guess the name of a block that is being written.
+      await this.#loop.whenDurable();
       this.#links?.send(effect.link, response);
       if (response.length < largeResponseBytes) return 0;
       const startMs = performance.now();
