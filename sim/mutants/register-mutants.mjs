@@ -98,7 +98,7 @@ export const registerMutants = [
   },
   {
     file: "core/register/register-store.js",
-    find: "if (previous !== undefined && !isLater(at, previous.at))",
+    find: "if (previous !== undefined && !supersedes(record, previous))",
     put: "if (false)",
     says: "registers: an older value replaces a newer one",
   },
@@ -200,13 +200,13 @@ export const registerMutants = [
   },
   {
     file: "app/host/register-server/inventory-scan.js",
-    find: "offer.isStored ||= !isLater(offer.at, admitted.at);",
+    find: "offer.isStored ||= coversEntry(offer, stored, admitted.at);",
     put: "offer.isStored = true;",
     says: "registers: any record counts as the one that was offered",
   },
   {
     file: "app/host/register-server/inventory-scan.js",
-    find: "return offers.every(({ isStored }) => isStored);",
+    find: "return offers.every((offer) => offer.isStored || (requested.has(offer) && isPastRecord(offer)));",
     put: "return true;",
     says: "registers: records that one member withholds are skipped",
   },

@@ -34,6 +34,7 @@ export {
   isSignedFor,
   type Proposal,
   signProposal,
+  supersedes,
   type Timestamp,
   zeroTimestamp,
 } from "./proposal.ts";
@@ -64,6 +65,7 @@ export { RegisterServer } from "./server.ts";
 export {
   admitTransferred,
   commonEnd,
+  coversEntry,
   fetchedShape,
   hasSameOrLater,
   respondToTransfer,

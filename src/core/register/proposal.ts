@@ -37,6 +37,17 @@ export function isLater(a: Timestamp, b: Timestamp): boolean {
   return a.n > b.n || (a.n === b.n && a.client > b.client);
 }
 
+/**
+ * Whether the record `a` replaces `b`. Two committees may each certify a value for one timestamp, if its client signed
+ * both. They count as two writes, in the order of their ids.
+ */
+export function supersedes(
+  a: Pick<Proposal, "at" | "id">,
+  b: Pick<Proposal, "at" | "id">,
+): boolean {
+  return isLater(a.at, b.at) || (!isLater(b.at, a.at) && a.id > b.id);
+}
+
 interface ProposalContent {
   readonly group: Digest;
   readonly name: string;

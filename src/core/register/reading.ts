@@ -9,7 +9,7 @@ import {
   isStatementSigned,
 } from "./certificate.ts";
 import { decodeReply, registerStateShape } from "./messages.ts";
-import { isLater } from "./proposal.ts";
+import { supersedes } from "./proposal.ts";
 import { isSameCopy, isValidRecord, type RegisterRecord } from "./record.ts";
 import { isResponseTo } from "./response.ts";
 
@@ -34,7 +34,7 @@ export function findNewestRecord(
   trust: Trust,
 ): NewestRecord {
   const copies = [...records.values()].flatMap((record) => record ?? []);
-  copies.sort((a, b) => (isLater(a.at, b.at) ? -1 : 1));
+  copies.sort((a, b) => (supersedes(a, b) ? -1 : 1));
   const isValid = (copy: RegisterRecord): boolean =>
     copies.filter((other) => isSameCopy(other, copy)).length > trust.network.faults.f ||
     isValidRecord(trust, copy);

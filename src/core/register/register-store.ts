@@ -11,7 +11,14 @@ import {
   toHex,
 } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
-import { isLater, type Proposal, proposalValue, type Timestamp, timestampMax } from "./proposal.ts";
+import {
+  isLater,
+  type Proposal,
+  proposalValue,
+  supersedes,
+  type Timestamp,
+  timestampMax,
+} from "./proposal.ts";
 import { encodeRecord, type RegisterRecord } from "./record.ts";
 
 /** Read access to a store, which may be far larger than memory. */
@@ -182,7 +189,7 @@ export class RegisterStore {
     const old = this.#get(registerKeys.newest(name));
     const previous = old && storedHeader(old);
     if (previous?.id === id) return;
-    if (previous !== undefined && !isLater(at, previous.at))
+    if (previous !== undefined && !supersedes(record, previous))
       return this.#putPastRecord(name, stored);
     this.#put(registerKeys.newest(name), at.client, stored, previous?.at.client);
     if (old !== undefined) this.#putPastRecord(name, old);

@@ -19,6 +19,7 @@ import {
 import { isLater, isSignedFor, proposalShape, type Timestamp, zeroTimestamp } from "./proposal.ts";
 import { decodeRecord, isValidRecord } from "./record.ts";
 import {
+  nameFromKey,
   RegisterStore,
   type RegisterView,
   type RegisterWrites,
@@ -106,15 +107,20 @@ export function commonEnd(pages: Iterable<Page<unknown>>): string | undefined {
   return lowest;
 }
 
-/** Whether the store holds a value with this timestamp, or a later one, under the key. */
-export function hasSameOrLater(
-  view: RegisterView,
-  { key, at }: Pick<InventoryEntry, "key" | "at">,
-): boolean {
+/** Whether a value with the timestamp `at` is as new as a listed one. Current records with one timestamp may differ. */
+export function coversEntry(entry: InventoryEntry, stored: Uint8Array, at: Timestamp): boolean {
+  if (isLater(entry.at, at)) return false;
+  const mayBeRival = !isLater(at, entry.at) && nameFromKey(entry.key) !== undefined;
+  return !mayBeRival || storedChecksum(stored) === entry.checksum;
+}
+
+/** Whether the store holds a listed value, or a later one, under its key. */
+export function hasSameOrLater(view: RegisterView, entry: InventoryEntry): boolean {
+  const { key } = entry;
   // Members may name any key, including that of an account, which has no timestamp.
   const isRegister = key >= registerKeys.start && key < registerKeys.end;
   const stored = isRegister ? view.get(key) : undefined;
-  return stored !== undefined && !isLater(at, storedHeader(stored).at);
+  return stored !== undefined && coversEntry(entry, stored, storedHeader(stored).at);
 }
 
 /** A value that a member of the old committee delivered. */

@@ -298,6 +298,42 @@ describe("the hand-over to a new committee while one old member lies", () => {
       assert.equal(text(heldAt(store, "x")), "new");
     });
 
+  test("of two records with one timestamp, all keep and read the same", async () => {
+    for (const isHighFirst of [true, false]) {
+      const net = new RegisterServers();
+      const [low, high] = ["A", "B"]
+        .map((value) => net.propose("alice", "x", 1, value))
+        .map((proposal) => net.record(proposal, new RegisterServers().consents(proposal, all)))
+        .sort((a, b) => (a.id < b.id ? -1 : 1));
+      assert.ok(low && high);
+      for (const author of all)
+        net.ask(author, { kind: "write", record: author < 2 === isHighFirst ? high : low });
+      let isFetched = false;
+      const store = await handedOver(net, (author, { kind }) => {
+        isFetched ||= kind === "fetch";
+        return author > 1 && !isFetched ? new Error("late") : undefined;
+      });
+      assert.equal(heldAt(store, "x")?.id, high.id);
+      const records = new Map((isHighFirst ? [high, low] : [low, high]).entries());
+      assert.equal(
+        findNewestRecord(records, { network: net.network, verifier }).record?.id,
+        high.id,
+      );
+    }
+  });
+
+  test("past records that the liar withholds come from the others", async () => {
+    const net = new RegisterServers();
+    writeAll(net, ["x", "1"], ["x", "2"], ["x", "3"]);
+    let isAsked = false;
+    const store = await handedOver(net, (author, { kind }) => {
+      if (author !== 3) return isAsked ? undefined : new Error("late");
+      isAsked ||= kind === "fetch";
+      return kind === "fetch" ? encode([]) : undefined;
+    });
+    assert.equal(store?.keys({ start: "r/x!o", end: "r/x!p" }).length, 2);
+  });
+
   test("an endless inventory of the liar does not stop the hand-over", async () => {
     const net = new RegisterServers();
     writeAll(net, ["x", "v"]);

@@ -27,6 +27,7 @@ import {
   registerStateShape,
   signProposal,
   storedRecordShape,
+  supersedes,
   type Timestamp,
   verifyReadReply,
   zeroTimestamp,
@@ -304,7 +305,7 @@ export class RegisterClient {
     const trust = { network, verifier: this.#verifier };
     return [...recordsById.values()]
       .filter((record) => record.name === name && isValidRecord(trust, record))
-      .sort((a, b) => (isLater(a.at, b.at) ? -1 : 1));
+      .sort((a, b) => (supersedes(a, b) ? -1 : 1));
   }
 
   /** Yields the current record of a register, and then each new record that it reads, forever. */
@@ -401,7 +402,7 @@ function forgingServers(
   newest: RegisterRecord | undefined,
 ): readonly number[] {
   const isForged = (record: RegisterRecord | undefined): boolean =>
-    record !== undefined && (newest === undefined || isLater(record.at, newest.at));
+    record !== undefined && (newest === undefined || supersedes(record, newest));
   return [...records].flatMap(([member, record]) => (isForged(record) ? [member] : []));
 }
 

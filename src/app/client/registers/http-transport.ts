@@ -11,6 +11,8 @@ import type { RegisterServerAddress, RegisterTransport } from "./transport.ts";
 
 /** Timeout of a request, in addition to its long-poll wait, milliseconds. */
 const timeoutMs = 5000;
+/** The caller of a long request usually aborts it earlier. */
+const longDeadlineMs = 180_000;
 /** Shortest time between two polls of the bootstrap hosts, milliseconds. */
 const bootstrapEveryMs = 5000;
 
@@ -77,6 +79,7 @@ export class HttpRegisterTransport implements RegisterTransport {
     return call(http, registersEndpoint, params, {
       body: request,
       timeoutMs: timeoutMs + waitMs,
+      ...(isLong && { deadlineMs: longDeadlineMs }),
       signal,
     });
   }

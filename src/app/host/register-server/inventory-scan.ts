@@ -3,12 +3,12 @@ import { read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import {
   admitTransferred,
+  coversEntry,
   decodeReply,
   encodeRequest,
   fetchedShape,
   type InventoryEntry,
   inventoryEntryShape,
-  isLater,
   isResponseTo,
   type Page,
   pageShape,
@@ -21,8 +21,8 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import { pause, type RegisterTransport } from "../../client/registers/index.ts";
 import { type InventoryOffer, isPastRecord, type Offers } from "./offers.ts";
 
-/** Timeout of one response, milliseconds. */
-const timeoutMs = 20_000;
+/** Timeout of one response. It doubles when it expires, since the link may be slow, until a response is quick again. */
+const timeout = { firstMs: 20_000, maxMs: 160_000 };
 /** After this time, other scans may fetch the same values, milliseconds. */
 const hedgeMs = 3000;
 const retryMs = 500;
@@ -56,6 +56,8 @@ export class InventoryScan {
   readonly #context: ScanContext;
   readonly #member: number;
   #isSlow = false;
+  /** By the kind of request. */
+  readonly #timeoutMs = { inventory: timeout.firstMs, fetch: timeout.firstMs };
   /** Everything that the member has up to this key is durably stored on this host. */
   reached = "";
   /** When the member last responded or refused, milliseconds. */
@@ -105,15 +107,25 @@ export class InventoryScan {
     return reply.value.body;
   }
 
-  /** Runs `work`, and aborts it after {@link timeoutMs} or when the transfer ends. */
-  async #withTimeout<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  /** Runs `work`, and aborts it after {@link timeout} or when the transfer ends. */
+  async #withTimeout<T>(
+    kind: TransferQuery["kind"],
+    work: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     const { transport, signal } = this.#context;
     const stop = new AbortController();
     const abort = (): void => stop.abort();
     signal.addEventListener("abort", abort, { signal: stop.signal });
-    const cancelTimer = transport.later(timeoutMs, abort);
+    const startedMs = this.#context.nowMs();
+    const cancelTimer = transport.later(this.#timeoutMs[kind], () => {
+      this.#timeoutMs[kind] = Math.min(timeout.maxMs, 2 * this.#timeoutMs[kind]);
+      abort();
+    });
     try {
-      return await work(stop.signal);
+      const result = await work(stop.signal);
+      if (this.#context.nowMs() - startedMs < timeout.firstMs)
+        this.#timeoutMs[kind] = timeout.firstMs;
+      return result;
     } finally {
       cancelTimer();
       abort();
@@ -123,7 +135,7 @@ export class InventoryScan {
   async #inventory(): Promise<Page<InventoryEntry>> {
     const sourceEpoch = this.#context.committee.epoch;
     const after = this.reached;
-    const body = await this.#withTimeout((signal) =>
+    const body = await this.#withTimeout("inventory", (signal) =>
       this.#request({ kind: "inventory", sourceEpoch, after }, signal),
     );
     const page = read(body, pageShape(inventoryEntryShape), "inventory");
@@ -147,7 +159,7 @@ export class InventoryScan {
       if (share.length > 0) await this.#fetch(share);
       else await Promise.race(new Set(missing.map(({ inFlight }) => inFlight)));
     }
-    return offers.every(({ isStored }) => isStored);
+    return offers.every((offer) => offer.isStored || (requested.has(offer) && isPastRecord(offer)));
   }
 
   /** Each scan starts at a different offset, so that the members share the work. */
@@ -167,7 +179,7 @@ export class InventoryScan {
     });
     if (!this.#isSlow) for (const offer of offers) offer.inFlight = claim;
     try {
-      await this.#withTimeout((signal) => this.#fetchAll(offers, signal));
+      await this.#withTimeout("fetch", (signal) => this.#fetchAll(offers, signal));
     } finally {
       finished.abort();
       await claim;
@@ -185,7 +197,6 @@ export class InventoryScan {
       // Stop if a response has none of the requested values.
       if (remaining.size === before) break;
     }
-    for (const offer of remaining.values()) offer.isStored ||= isPastRecord(offer);
   }
 
   async #store(
@@ -202,7 +213,7 @@ export class InventoryScan {
       if (admitted !== undefined) {
         store.write(admitted.writes);
         // The member may have delivered an older value than it offered.
-        offer.isStored ||= !isLater(offer.at, admitted.at);
+        offer.isStored ||= coversEntry(offer, stored, admitted.at);
         if (admitted.writes.size > 0) onTransferred();
       }
       if (!isVouched && ++verified % verificationsPerYield === 0) await pause(transport, 0, signal);

@@ -99,7 +99,10 @@ export class SnapshotFetcher {
       this.#lastProgressMs = performance.now();
       return true;
     }
-    while (!this.#signal.aborted && performance.now() < this.#lastProgressMs + noProgressMs) {
+    while (
+      !this.#signal.aborted &&
+      performance.now() < this.#lastProgressMs + Math.max(noProgressMs, 1.5 * this.#deadlineMs)
+    ) {
       const server = this.#chooseServer();
       const bytes = server === undefined ? undefined : await this.#requestPiece(server, ref);
       if (bytes === undefined) {
