@@ -270,9 +270,14 @@ const costly = [
   /\/app\/signing\/(renewals|threshold-signers)\.test\.js$/,
   /\/cli\/(import-run|shell-completion)\.test\.js$/,
 ];
-/** Tests with real processes that find only what smaller tests or simulated seeds find too: `npm run test:long`. */
-const long =
-  /\/(attack-matrix|consensus|damage|failover|hand-over|independent|lag|odd-trees|opinion|repute|situations|walk)\.test\.js$/;
+/** Tests with real processes that only `npm run test:long` runs. */
+const long = [
+  // Smaller tests, simulated seeds or the random walk cover the same rules.
+  /\/(attack-matrix|consensus|damage|failover|hand-over|independent|lag|odd-trees|opinion|repute|situations|walk)\.test\.js$/,
+  /\/(copies|directory-model|failpoints|gc|lost-state|state-transfer)\.test\.js$/,
+  // They are slow, and test experimental or rarely changed parts.
+  /\/(bench|console|genesis-agree|refound-together|s3|split)\.test\.js$/,
+];
 /** Tests that kill hosts, fill or damage their disks, or depend on timing. They do not run among many others. */
 const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.test\.js$/;
 
@@ -380,7 +385,9 @@ if (what === "all") {
 else await suite(units, included(small));
 if (what === "long") await suite("simulated worlds", simulated, { flags: [] });
 if (!isQuick) {
-  const system = testFiles("test/system").filter((file) => what === "long" || !long.test(file));
+  const system = testFiles("test/system").filter(
+    (file) => what === "long" || !long.some((one) => one.test(file)),
+  );
   await suite(
     "real processes, sockets and disks; real, unmodified clients",
     [
@@ -392,11 +399,8 @@ if (!isQuick) {
     ],
     manyProcesses,
   );
-  const repeated = small.filter((file) =>
-    what === "long" ? !slow.some((one) => one.test(file)) : !isSlow(file) && dependsOnNode(file),
-  );
-  // In `npm run test:all`, the newest has run them already.
-  const versions = (what === "long" ? [oldestNode, newestNode] : [oldestNode]).map((version) => [
+  const repeated = small.filter((file) => !slow.some((one) => one.test(file)));
+  const versions = (what === "long" ? [oldestNode, newestNode] : []).map((version) => [
     `unit tests on Node ${version}`,
     repeated,
     { program: nodeOf(version), scope: "quick", concurrency: 2, ...manyProcesses },

@@ -14,6 +14,7 @@ import { basename, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Page } from "../support/clients/page.ts";
+import { whenThorough } from "../support/scope.ts";
 import { needTools, runTool } from "../support/tools.ts";
 import { buildImage, checkContainer } from "./container.ts";
 
@@ -92,7 +93,7 @@ describe("the Debian package", () => {
   const shell = (text: string, ...flags: readonly string[]): Promise<string> =>
     inside(["--pipe", ...flags], "bash", "--norc", "-euc", text);
 
-  test("lintian finds no error", async () => {
+  test("lintian finds no error", whenThorough, async () => {
     // Lintian leaves files in the directory for temporary ones.
     await must("env", [`TMPDIR=${work}`, "lintian", "--fail-on=error", deb], minutes(10));
   });

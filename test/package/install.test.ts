@@ -14,6 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { whenThorough } from "../support/scope.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 
@@ -66,19 +67,19 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
       assert.ok(sbom.includes(`"pkg:${purl}@`), purl);
   });
 
-  test("npm install git+URL, which builds a fresh clone", () => {
+  test("npm install git+URL, which builds a fresh clone", whenThorough, () => {
     run("git", "npm", "install", `git+file://${root.replace(/\/$/, "")}`);
     assert.match(run("git", "npx", "smalti", "demo"), works);
   });
 
-  test("npm pack git+URL, then npm install --global FILE", () => {
+  test("npm pack git+URL, then npm install --global FILE", whenThorough, () => {
     const packed = run("pack", "npm", "pack", `git+file://${root.replace(/\/$/, "")}`).trim();
     const prefix = join(work, "pack", "prefix");
     run("pack", "npm", "install", "--global", "--prefix", prefix, `./${packed}`);
     assert.match(run("pack", join(prefix, "bin", "smalti"), "testnet", "-o", "net"), /w0/);
   });
 
-  test("the two builds of that commit give the same package, byte for byte", () => {
+  test("the two builds of that commit give the same package, byte for byte", whenThorough, () => {
     const name = run("git", "npm", "pack", "--ignore-scripts", "./node_modules/smalti").trim();
     const digestIn = (directory: string) =>
       hash("sha256", readFileSync(join(work, directory, name)));

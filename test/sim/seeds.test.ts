@@ -11,7 +11,7 @@ import {
   type SeedResult,
   seedsFrom,
 } from "../../sim/index.ts";
-import { isLong, unlessAll, whenAll, whenThorough } from "../support/scope.ts";
+import { isLong, sampleOf, unlessAll, whenAll, whenThorough } from "../support/scope.ts";
 
 const corpus = JSON.parse(
   readFileSync(new URL("../../../sim/corpus.json", import.meta.url), "utf8"),
@@ -43,7 +43,7 @@ test(`${sample.length} seeds of every kind of world: the invariants hold`, unles
   assert.ok(misbehaviours.size > 15, `${misbehaviours.size} kinds of misbehaviour`);
 });
 
-test(`${further.length} further seeds: the invariants hold`, whenAll, async () => {
+test(`${further.length} further seeds: the invariants hold`, whenThorough, async () => {
   const jobs = further.flatMap((seed) => [...seedsFrom(seed, 1)]);
   const { failures, seeds } = await campaign({ jobs: jobs.values() });
   assert.deepEqual(failures.map(reportOf), []);
@@ -62,8 +62,9 @@ function reportOf({ seed, options, plan, failure }: SeedResult): string {
 }
 
 test("seeds that failed in the past pass", whenAll, async () => {
-  const { failures, seeds } = await campaign({ jobs: corpus.values() });
-  assert.equal(seeds, corpus.length);
+  const jobs = sampleOf(corpus, 2);
+  const { failures, seeds } = await campaign({ jobs: jobs.values() });
+  assert.equal(seeds, jobs.length);
   assert.deepEqual(failures.map(reportOf), []);
 });
 

@@ -16,7 +16,7 @@ import { checkHistory, Load } from "../../support/hosts/load.ts";
 import { HostProcess, Net, smalti, until } from "../../support/hosts/net.ts";
 import { buildRelease, type Release } from "../../support/hosts/released.ts";
 import { assertSignify } from "../../support/hosts/signify.ts";
-import { whenLong } from "../../support/scope.ts";
+import { whenLong, whenThorough } from "../../support/scope.ts";
 import { needPythonPackage, runTool } from "../../support/tools.ts";
 
 // Every test that runs a released program is in this file, so that each release is built once.
@@ -144,7 +144,7 @@ for (const { commit, named, hasShares } of [
   { commit: "72dbc73", named: "0.1.0", hasShares: false },
   { commit: "e2358df", named: "0.2.0", hasShares: true },
 ] as const)
-  describe(`a living network of release ${commit}`, () => {
+  describe(`a living network of release ${commit}`, whenThorough, () => {
     let net: Net;
     const loads: Load[] = [];
 
