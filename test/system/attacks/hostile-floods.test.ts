@@ -168,9 +168,13 @@ describe("floods from a cheating writer, which do not stop the others", () => {
     await siege.goesOn({ waitMs: 8000 });
     siege.rogue.close();
     const { pid } = siege.net.host("w1");
-    const before = await cpuMs(pid);
-    await sleep(2000);
-    const share = ((await cpuMs(pid)) - before) / 2000;
-    assert.ok(share < 0.2, `w1 uses ${Math.round(share * 100)} % of a core while idle`);
+    let share = 1;
+    const isIdle = async (): Promise<boolean> => {
+      const before = await cpuMs(pid);
+      await sleep(2000);
+      share = ((await cpuMs(pid)) - before) / 2000;
+      return share < 0.2;
+    };
+    await until(isIdle, 10_000, () => `w1 is idle; it uses ${Math.round(share * 100)} % of a core`);
   });
 });

@@ -8,6 +8,7 @@ type Blobs = NonNullable<OpenUpload["blobs"]>;
 /** The memory of one entry in the blobs of an upload, and the least that a transfer takes. */
 const memoryBytes = { entry: 128, transferMin: 256 * 1024 };
 const scansAtOnce = 4;
+/** Bound: it stays empty. */
 const noBlobs: Blobs = new Map();
 
 /** What one transfer may buffer. It has at most as many items as the update has blobs. */
