@@ -1,5 +1,5 @@
 import { Archive } from "../../src/app/host/store/index.ts";
-import { assert, defined } from "../../src/core/base/index.ts";
+import { assert, defined, protocolVersions } from "../../src/core/base/index.ts";
 import { resizeCommittee } from "../../src/core/committee/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { decodeLeaf } from "../../src/core/mirror/index.ts";
@@ -51,7 +51,10 @@ export function refound(
     .slice(0, Math.max(joining.length, 4 - staying.length))
     .map((host) => world.joinRequestFor(host));
   const members = [...staying, ...requests.map(({ member }) => member)];
-  const size = resizeCommittee(network.configuration, members.length, network.algorithms);
+  const size = resizeCommittee(network.configuration, members.length, {
+    algorithms: network.algorithms,
+    protocol: protocolVersions.newest,
+  });
   if (!size.ok) throw new Error(size.error.detail);
   const configuration = { ...network.configuration, ...size.value, members, epoch: epoch + 1 };
   const { group } = network;

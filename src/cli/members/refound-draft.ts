@@ -7,7 +7,7 @@ import {
 } from "../../app/client/verify/index.ts";
 import { call, type StatusSummary, statusEndpoint } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError } from "../../core/base/index.ts";
+import { CodedError, protocolVersions } from "../../core/base/index.ts";
 import { type JoinRequest, type Network, resizeCommittee } from "../../core/committee/index.ts";
 import {
   isLaterThan,
@@ -43,7 +43,10 @@ export function configurationFor(
   members: Configuration["members"],
   { configuration, epoch }: Network,
 ): Configuration {
-  const size = resizeCommittee(configuration, members.length, algorithms);
+  const size = resizeCommittee(configuration, members.length, {
+    algorithms,
+    protocol: protocolVersions.newest,
+  });
   if (!size.ok) throw new CodedError(size.error.code, size.error.detail);
   const { administrators, threshold, lengthMs } = configuration;
   return { epoch: epoch + 1, members, administrators, threshold, lengthMs, ...size.value };

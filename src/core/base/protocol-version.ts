@@ -132,6 +132,8 @@ const introducedIn = {
   conditionalGrants: 5,
   /** A policy record can have a nonce. */
   policyNonces: 5,
+  /** A resized committee gets no crash budget that its commit rule cannot keep. */
+  liveResize: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

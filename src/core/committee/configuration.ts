@@ -218,7 +218,10 @@ export function administratorsFault(
 export function resizeCommittee(
   { consensus, faults }: Pick<EpochConfiguration, "consensus" | "faults">,
   n: number,
-  algorithms: readonly Algorithm[],
+  {
+    algorithms,
+    protocol,
+  }: { readonly algorithms: readonly Algorithm[]; readonly protocol: number },
 ): Result<Pick<EpochConfiguration, "consensus" | "faults">> {
   if (n === faults.n) return ok({ consensus, faults });
   if (n < 1 || n > limits.committeeWritersMax)
@@ -234,7 +237,7 @@ export function resizeCommittee(
   const configured = algorithm?.configure(consensus.parameters, faults);
   if (configured === undefined || !configured.ok)
     return fail("GENESIS_CONSENSUS", "this release does not support the current algorithm");
-  const resizedBudget = configured.value.resize(n);
+  const resizedBudget = configured.value.resize(n, { protocol });
   if (!resizedBudget.ok) return resizedBudget;
   const { algorithm: name } = consensus;
   const { budget, parameters } = resizedBudget.value;

@@ -224,7 +224,7 @@ function buildNextEpoch(
   { planned, keys, ready }: Announcements,
   context: NextEpochContext & { readonly isNobodyLeaving?: boolean },
 ): Result<NextEpoch> {
-  const { configuration: current, algorithms, convicted } = context;
+  const { configuration: current, algorithms } = context;
   assert(
     current.members.length === current.faults.n,
     "the current fault budget is for this committee",
@@ -233,11 +233,11 @@ function buildNextEpoch(
   if (!drafted.ok) return drafted;
   const { draft, waiting } = drafted.value;
   draft.members = draft.members.map((member) => ({ ...member, ...keys.get(member.nodeKey) }));
-  const retained = removeConvicted(draft, convicted, algorithms);
+  const retained = removeConvicted(draft, context);
   const { members, administrators, threshold, lengthMs } = draft;
   const size = draft.hasExplicitBudget
     ? ok(draft)
-    : resizeCommittee(current, members.length, algorithms);
+    : resizeCommittee(current, members.length, context);
   if (!size.ok) return size;
   const { consensus } = size.value;
   const threeTolerateCrash = hasDatedRule("threeBearCrashMs", context);
@@ -405,17 +405,13 @@ function applyToMember(
 }
 
 /** Removes convicted writers as long as the others tolerate as many faults as before. Returns those that stay. */
-function removeConvicted(
-  draft: Draft,
-  convicted: ReadonlySet<PublicKey>,
-  algorithms: readonly Algorithm[],
-): readonly PublicKey[] {
+function removeConvicted(draft: Draft, context: NextEpochContext): readonly PublicKey[] {
   const retained: PublicKey[] = [];
   for (const { nodeKey } of draft.members) {
-    if (!convicted.has(nodeKey)) continue;
+    if (!context.convicted.has(nodeKey)) continue;
     const smaller = draft.hasExplicitBudget
       ? undefined
-      : resizeCommittee(draft, draft.members.length - 1, algorithms);
+      : resizeCommittee(draft, draft.members.length - 1, context);
     const { f = -1, c = 0 } = smaller?.ok === true ? smaller.value.faults : {};
     if (f >= draft.faults.f && (f > 0 || c >= draft.faults.c))
       draft.members = draft.members.filter((member) => member.nodeKey !== nodeKey);

@@ -211,6 +211,13 @@ export function budgetFor({ name, c }: Pick<CommitRule, "name" | "c">, n: number
   return { n, f, c, k: Math.max(0, n - 1 - 2 * c - 3 * f) };
 }
 
+/** Like {@link budgetFor}, with fewer crash faults if that many {@link mayStall | could stop the order}. */
+export function liveBudgetFor({ name, c }: Pick<CommitRule, "name" | "c">, n: number): FaultBudget {
+  const budget = budgetFor({ name, c }, n);
+  const rule = commitRule(name, budget);
+  return rule.ok && mayStall(rule.value) ? liveBudgetFor({ name, c: c - 1 }, n) : budget;
+}
+
 /** Returns the leader slots per round for a committee of `n`: one per writer up to four writers, else three. */
 export function defaultLeaders(n: number): number {
   assert(n > 0, "a committee has writers");

@@ -1,4 +1,5 @@
-import { assert, fail, limits, ok, type Result } from "../base/index.ts";
+import type { RuleContext } from "../base/index.ts";
+import { assert, fail, hasRule, limits, ok, type Result } from "../base/index.ts";
 import type { Value } from "../codec/index.ts";
 import {
   type Algorithm,
@@ -16,6 +17,7 @@ import {
   commitRule,
   defaultLeaders,
   defaultRule,
+  liveBudgetFor,
   type RuleName,
   splitGroupRule,
 } from "./commit-rule.ts";
@@ -133,9 +135,9 @@ class ConfiguredDag implements Configured {
     return { rule: rule.name, leadersPerRound };
   }
 
-  resize(n: number): ReturnType<Configured["resize"]> {
+  resize(n: number, rules: Pick<RuleContext, "protocol">): ReturnType<Configured["resize"]> {
     const { name } = this.setting.rule;
-    const budget = budgetFor(this.setting.rule, n);
+    const budget = (hasRule("liveResize", rules) ? liveBudgetFor : budgetFor)(this.setting.rule, n);
     const rule = commitRule(name, budget);
     if (!rule.ok) return rule;
     return ok({ budget, parameters: { rule: name, leadersPerRound: defaultLeaders(n) } });

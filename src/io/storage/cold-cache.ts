@@ -2,7 +2,7 @@ import { constants, type Stats } from "node:fs";
 import { mkdir, open, stat, truncate } from "node:fs/promises";
 import { dirname } from "node:path";
 import { BoundedMap, BoundedSet } from "../../core/base/index.ts";
-import { diskSpace, syncDirectory, writeFully } from "../files/index.ts";
+import { diskSpace, ignoreAbsent, syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError, DiskFullError } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
 import type { ColdIndex } from "./cold-index.ts";
@@ -95,7 +95,7 @@ export class ColdCache {
   async isLost(name: string): Promise<boolean> {
     const size = this.#deps.index.sizeOf(name);
     if (!size || this.#confirmed.has(name)) return false;
-    const stats = await stat(this.#path(name)).catch(() => undefined);
+    const stats = await stat(this.#path(name)).catch(ignoreAbsent);
     if (stats !== undefined && stats.blocks * 512 >= size) return false;
     if ((await this.#deps.bucket.get(name, size - 1, size))?.length !== 1) return true;
     this.#confirmed.add(name);

@@ -7,9 +7,10 @@ import {
   networkOf,
   nextEpoch,
   plan,
+  resizeCommittee,
   withdrawalFault,
 } from "../../../src/core/committee/index.ts";
-import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
+import { commitRule, dagGenesisSettings, mayStall } from "../../../src/core/dag/index.ts";
 import { decide } from "../../../src/core/mirror/index.ts";
 import { pbft } from "../../../src/core/pbft/index.ts";
 import {
@@ -154,4 +155,20 @@ test("every algorithm configures a group founded by a split, whatever its size",
       const usual = algorithm.configure(configured.value.parameters, faults);
       if (n > 3) assert.deepEqual(identity, usual.ok && usual.value.identity);
     }
+});
+
+test("no resize gives DUAL a budget with which it can stall, from protocol version 5 on", () => {
+  const consensus = { algorithm: "dag", parameters: { rule: "dual", leadersPerRound: 3 } };
+  const stalling = (protocol: number) =>
+    [0, 1, 2, 3, 4].flatMap((c) =>
+      Array.from({ length: 63 }, (_, i) => i + 1).flatMap((n) => {
+        const faults = { n: 64, f: 1, c, k: 0 };
+        const size = resizeCommittee({ consensus, faults }, n, { algorithms, protocol });
+        assert.equal(size.ok, n >= 4 + 2 * c || (n === 1 && c === 0));
+        const rule = size.ok ? commitRule("dual", size.value.faults) : size;
+        return rule.ok && mayStall(rule.value) ? [{ n, c }] : [];
+      }),
+    );
+  assert.deepEqual(stalling(4)[0], { n: 6, c: 1 });
+  assert.deepEqual(stalling(5), []);
 });
