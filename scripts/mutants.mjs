@@ -1,5 +1,5 @@
-// Mutation testing: plants bugs one by one in a copy of the build, and prints what detects each: simulated seeds first, then unit tests,
-// or a random walk.
+// Mutation testing: plants bugs one by one in a copy of the build, and prints what detects each: the tests
+// near it, then simulated seeds, then all unit tests.
 // npm run test:mutants [-- --only TEXT[,TEXT…]] [--from K] [--seeds N] [--by seeds|near|walk] [--list]
 // --from starts with the K-th bug. --by tries only seeds, the tests near a bug or random walks, and skips the run
 // without a bug.
@@ -16,12 +16,13 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { past } from "../dist/test/walk/past.js";
 import { mutants } from "../sim/mutants/mutants.mjs";
+import { expectedS, nameOf } from "./durations.mjs";
 
 const { values } = parseArgs({
   options: {
@@ -95,11 +96,9 @@ function bySeeds(file) {
     encoding: "utf8",
   });
   if (ran.status !== 0)
-    return {
-      at: 1,
-      why: `the simulation crashes: ${ran.stderr.split("\n").find((line) => /Error/.test(line)) ?? ran.stderr.slice(0, 80)}`,
-    };
-  return JSON.parse(ran.stdout.trim().split("\n").at(-1) ?? "null");
+    return `the simulation crashes: ${ran.stderr.split("\n").find((line) => /Error/.test(line)) ?? ran.stderr.slice(0, 80)}`;
+  const found = JSON.parse(ran.stdout.trim().split("\n").at(-1) ?? "null");
+  return found === null ? undefined : `seed ${found.at}: ${found.why}`;
 }
 
 /** Returns the arguments that select the walks that once failed and whose titles contain a text. */
@@ -166,17 +165,42 @@ function testFolderOf(file) {
   return otherTestFolders.get(folder) ?? folder;
 }
 
-/** Returns the first test that fails, if any. The tests of the bug's own module run first. */
-async function byTests(file = undefined, named = undefined) {
-  if (named !== undefined) return redOf([`dist/test/${named}.test.js`]);
-  const near = file === undefined ? [] : testsIn(testFolderOf(file));
-  for (const path of near) {
+/** Source file → the test files that have detected a bug in it. */
+const detectors = new Map();
+
+/** Lists the tests of a source file's module: first those that are likely to detect a bug, then the fastest. */
+function testsNear(file) {
+  const isLikely = (path) =>
+    detectors.get(file)?.includes(path) || basename(path).includes(basename(file, ".js"));
+  const cost = (path) => expectedS(path, "all") / (isLikely(path) ? 100 : 1);
+  return testsIn(testFolderOf(file)).sort((a, b) => cost(a) - cost(b));
+}
+
+/** Returns what fails of the walk or test that a bug names, or else of the tests of its module. */
+async function byNear({ file, test, story }) {
+  if (story !== undefined) return byWalk(story);
+  for (const path of test === undefined ? testsNear(file) : [`dist/test/${test}.test.js`]) {
     const red = await redOf([path]);
-    if (red !== undefined) return red;
+    if (red === undefined) continue;
+    detectors.set(file, [...(detectors.get(file) ?? []), path]);
+    return `${nameOf(path)}: ${red}`;
   }
-  if (values.by === "near") return undefined;
+  return undefined;
+}
+
+function byUnitTests(except = []) {
   const all = ["core", "io", "app", "cli", "page"].flatMap(testsIn);
-  return redOf(all.filter((path) => !near.includes(path)));
+  return redOf(all.filter((path) => !except.includes(path)));
+}
+
+/** Returns what detects a planted bug, if anything. The cheapest means come first. */
+async function detect(mutant) {
+  const { file, test, story } = mutant;
+  if (values.by === "walk") return byWalk(story);
+  if (values.by === "seeds") return bySeeds(file);
+  const near = await byNear(mutant);
+  if (values.by === "near" || (test ?? story) !== undefined) return near;
+  return near ?? bySeeds(file) ?? byUnitTests(testsNear(file));
 }
 
 /** Returns the first test of `files` that fails, if any. A test that hangs, which a bug may cause, counts as failed. */
@@ -207,9 +231,8 @@ async function redOf(files) {
 
 // Without a bug nothing may fail; otherwise every verdict below is worthless.
 if (!values.list && values.by === "all") {
-  const found = bySeeds() ?? (await byTests());
-  if (found !== undefined && found !== null)
-    throw new Error(`without a bug: ${JSON.stringify(found)}`);
+  const found = bySeeds() ?? (await byUnitTests());
+  if (found !== undefined) throw new Error(`without a bug: ${found}`);
   console.log("without a bug: all seeds and tests pass");
 }
 const wanted = values.only.split(",");
@@ -228,19 +251,7 @@ for (const [i, mutant] of chosen.entries()) {
   if (mutant.story !== undefined) storyArguments(mutant.story);
   if (!values.list) {
     if (mutant.isBundled) bundle();
-    const isWalked = values.by === "walk" || (values.by === "all" && mutant.story !== undefined);
-    const isSimulated = !isWalked && values.by !== "near" && mutant.test === undefined;
-    const seeds = isSimulated ? bySeeds(mutant.file) : null;
-    const isTested = seeds === null && values.by !== "seeds";
-    const test = isTested
-      ? await (isWalked ? byWalk(mutant.story) : byTests(mutant.file, mutant.test))
-      : undefined;
-    const verdict =
-      seeds !== null
-        ? `seed ${seeds.at}: ${seeds.why}`
-        : test === undefined
-          ? "SURVIVES"
-          : `test: ${test}`;
+    const verdict = (await detect(mutant)) ?? "SURVIVES";
     rows.push({ says: mutant.says, file: mutant.file, verdict });
     console.log(`${i + 1}/${chosen.length} ${mutant.says}: ${verdict.slice(0, 140)}`);
   }
