@@ -12,3 +12,12 @@ test("a network is not new while its servers are about to serve a height", async
   assert.equal(await isNew({ height: 0, isBehind: true }), false);
   assert.equal(await isNew({ height: 1, isBehind: false }), false);
 });
+
+test("one server of four neither prevents the first update, nor makes a network look new", async (t) => {
+  const servers = new JsonServers();
+  t.after(() => servers.close());
+  const isNew = async (...heights: number[]): Promise<boolean> =>
+    isNewNetwork(await Promise.all(heights.map((height) => servers.serve(() => ({ height })))));
+  assert.equal(await isNew(9, 0, 0, 0), true);
+  assert.equal(await isNew(0, 0, 1, 1), false);
+});

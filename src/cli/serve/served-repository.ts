@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { certifiedPolicy } from "../../app/client/publish/index.ts";
 import { PackageFolder, RepositoryFiles } from "../../app/client/repository/index.ts";
 import { folderUpdate } from "../../app/client/update/index.ts";
-import { type EpochTrust, isNewNetwork } from "../../app/client/verify/index.ts";
+import { type EpochTrust, newestHeadIfAny } from "../../app/client/verify/index.ts";
 import {
   describeUsage,
   markerDirectory,
@@ -91,11 +91,7 @@ export class ServedRepository {
 
   async #files(): Promise<RepositoryFiles> {
     const { client } = await openClient(await this.#connect());
-    const head = await client
-      .newestHead()
-      .catch(async (error: unknown) =>
-        (await isNewNetwork(client.servers)) ? undefined : Promise.reject(error),
-      );
+    const head = await newestHeadIfAny(client);
     return new RepositoryFiles({ client, head, tree: this.#tree, directory: "" });
   }
 

@@ -248,15 +248,12 @@ function buildRefounded(
   if (configuration.epoch !== network.epoch + 1 || timeMs < commit.tsMs)
     return fail("WRONG_PROOF", "the hop skips an epoch, or leads into the past");
   const old = new Set(network.writers.map(({ nodeKey }) => nodeKey));
-  const haveAllSigned = configuration.members.every(
-    (member) =>
-      old.has(member.nodeKey) ||
-      joining.some(
-        (join) =>
-          join.member.nodeKey === member.nodeKey &&
-          isJoinRequestSigned(network.group, { ...join, member }, verifier),
-      ),
-  );
+  const haveAllSigned = configuration.members.every((member) => {
+    if (old.has(member.nodeKey)) return true;
+    // Only the first request counts, so that the signature checks grow with the committee and not with its square.
+    const join = joining.find((one) => one.member.nodeKey === member.nodeKey);
+    return join !== undefined && isJoinRequestSigned(network.group, { ...join, member }, verifier);
+  });
   if (!haveAllSigned) return fail("NOT_POSSESSED", "a new writer has not signed with all its keys");
   const fault = configuration.members.map(addressFault).find((problem) => problem !== undefined);
   if (fault !== undefined) return fail("BAD_CHANGE", fault);

@@ -150,3 +150,41 @@ test("a publisher does not pay for requests with a record that is ordered, and s
   const payerOf = (id: string) => gate.payerOf({ id, record: { publisher: "alice" } } as never);
   assert.deepEqual(["new", "pending", "finished"].map(payerOf), ["alice", "", ""]);
 });
+
+test("a change list is checked and stored once, however often it is sent or its upload is opened", async () => {
+  const alice = signer("alice");
+  const removal = { path: "file", leaf: undefined, expect: "anything" } as const;
+  const bytes = encodeChanges({ tree: "demo", baseHeight: 0, changes: [removal] });
+  const changes = { digest: sha256(bytes), bytes: bytes.length };
+  const record = { group: network.group, publisher: alice.publicKey, tree: "demo", changes };
+  const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
+  const state = { ...initialState(network), pending: new Map([[update.id, {}]]) };
+  let stores = 0;
+  const blobs = {
+    has: () => stores > 0,
+    size: () => undefined,
+    putSmall: async () => stores++,
+    space: { availableBytes: 1000, prioritise: () => undefined },
+    suspects: { probe: async () => undefined },
+  } as unknown as BlobStore;
+  const writer = { state, hasOutcome: () => false };
+  const deps = {
+    network,
+    blobs,
+    writer,
+    lists: new ChangeLists(blobs),
+    takedowns: noTakedowns,
+    renewLease: () => undefined,
+  };
+  const service = new UploadService(verifier, () => deps as never);
+  const send = async () => {
+    await service.open(update.wire);
+    assert.deepEqual(await service.putChanges(update.id, Readable.from([bytes])), {
+      ok: true,
+      value: { blobs: 0 },
+    });
+  };
+  await Promise.all(Array.from({ length: 50 }, send));
+  await send();
+  assert.equal(stores, 1);
+});

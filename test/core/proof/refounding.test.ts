@@ -120,6 +120,25 @@ describe("only administrators can refound a network", () => {
     assert.ok(!said.ok && said.error.code === "NOT_POSSESSED");
   });
 
+  test("repeated join requests cost no further signature checks", () => {
+    const { network, document } = lost();
+    const first = document.joining[0] ?? assert.fail();
+    const wrong = { ...requestOf(network, 9), member: first.member };
+    const checksFor = (copies: number): number => {
+      let checks = 0;
+      const counting: typeof verifier = {
+        verify: (...args) => ++checks > 0 && verifier.verify(...args),
+      };
+      const joining = [...Array(copies).fill(wrong), ...document.joining];
+      readRefounding(
+        { network, verifier: counting },
+        signRefounding({ ...document, joining }, [anna]),
+      );
+      return checks;
+    };
+    assert.equal(checksFor(50), checksFor(1));
+  });
+
   test("a host does not follow a refounding from the future", (t) => {
     const { network, document } = lost();
     const wire = signRefounding(document, [anna, ben]);

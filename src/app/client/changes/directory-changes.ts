@@ -22,7 +22,7 @@ import {
   type Sink,
 } from "./compared.ts";
 import { refuseTooManyFiles } from "./early-refusal.ts";
-import { compareList, requireState } from "./listed-changes.ts";
+import { compareList } from "./listed-changes.ts";
 import { readPathList } from "./path-list.ts";
 
 /** Reads the directory `name`, reports what it leaves out, and compares it with `path` of the tree. */
@@ -142,8 +142,6 @@ async function compareAll(
 ): Promise<Compared> {
   const { client } = remote;
   const { overlay, onLeaf } = options.importer ?? {};
-  // Without a state, an import would fetch again all that it has published.
-  if ((overlay?.size ?? 0) > 0) await requireState(remote);
   const files = new ScanFiles(options.cacheDirectory, root);
   const { current, previous } = files;
   try {

@@ -16,7 +16,6 @@ import {
 } from "../publish/index.ts";
 import { AbsentError, type MirrorClient } from "../verify/index.ts";
 import { type Compare, pushAll, type Remote, type Sink } from "./compared.ts";
-import { requireState } from "./listed-changes.ts";
 import type { TreeAddress } from "./tree-address.ts";
 
 /** A height in decimal, and a line end. */
@@ -99,7 +98,6 @@ function selecting(prefix: string, { excludes, refuseSlip }: CheckedFilter, into
 }
 
 async function requireHead(remote: Remote): Promise<VerifiedHead> {
-  await requireState(remote);
   const head = await remote.head;
   if (head === undefined) throw new AbsentError("nothing has been published in this network yet");
   return head;

@@ -18,7 +18,6 @@ export { refuseUngranted, warnOfUnusableKey } from "./early-refusal.ts";
 export { compareCopy, compareRemoval, fetchHeadAt } from "./edit-changes.ts";
 export { compareFile } from "./file-changes.ts";
 export type { Comparison, ImportHooks } from "./import-hooks.ts";
-export { requireState } from "./listed-changes.ts";
 export { collectChanges, type LocalChanges } from "./local-changes.ts";
 export { Omissions } from "./omissions.ts";
 export { type ChangeKind, collectPlan, planStream, type StreamedPlan } from "./publish-plan.ts";

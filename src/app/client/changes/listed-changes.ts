@@ -15,7 +15,7 @@ import {
   type PathSet,
   scanListed,
 } from "../publish/index.ts";
-import { fetchDescents, isNewNetwork, NoHonestServerError } from "../verify/index.ts";
+import { fetchDescents } from "../verify/index.ts";
 import {
   type Compared,
   type CompareOptions,
@@ -46,8 +46,6 @@ export async function compareList(
       await refuseTooManyFiles(countListedFiles(directory.root, paths, selection), remote, options);
     const localFiles = await readListed(directory, remote, listed);
     if (options.lost !== undefined) offerFiles(options.lost, directory.root, listed);
-    // Without a state, a deletion would count as done.
-    if (hasMissing(listed)) await requireState(remote);
     const root = await directory.fetchRoot();
     const unknown = new Skipped();
     const onUnknown = (path: string): void => {
@@ -131,17 +129,6 @@ export function treeQueries(
 function offerFiles(lost: LostContent, root: string, listed: Iterable<ListedPath>): void {
   for (const [path, found] of listed)
     if (typeof found === "object" && found.kind === "file") lost.offer(join(root, path), found);
-}
-
-function hasMissing(listed: Iterable<ListedPath>): boolean {
-  for (const [, found] of listed) if (found === "missing") return true;
-  return false;
-}
-
-/** Throws {@link NoHonestServerError} if a tree looks empty only because no server provided the newest state. */
-export async function requireState({ client, head }: Remote): Promise<void> {
-  if ((await head) === undefined && !(await isNewNetwork(client.servers)))
-    throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
 }
 
 /** Refuses a path that is absolute or begins with the directory, as `find DIR` prints it. */

@@ -33,9 +33,8 @@ import {
   scanDirectory,
   toLocalTreeError,
 } from "../local/index.ts";
-import { MirrorClient, requestQuorum } from "../verify/index.ts";
+import { MirrorClient, newestHeadIfAny, requestQuorum } from "../verify/index.ts";
 import type { Plan } from "./plan.ts";
-import { tryNewestHead } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { publishChanges } from "./publish.ts";
 import { RefusedError } from "./publish-errors.ts";
@@ -216,7 +215,7 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
 
 async function newestHeight(trust: Trust, servers: readonly string[]): Promise<number> {
   const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
-  return (await tryNewestHead(client))?.height ?? 0;
+  return (await newestHeadIfAny(client))?.height ?? 0;
 }
 
 /**

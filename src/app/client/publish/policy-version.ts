@@ -5,7 +5,7 @@ import { type Policy, policyDigest } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import { call, policyEndpoint, undefinedIfMalformed } from "../../shared/api/index.ts";
 import { ServerError } from "../../shared/http/index.ts";
-import { MirrorClient, NoHonestServerError, requestAny } from "../verify/index.ts";
+import { MirrorClient, newestHeadIfAny, requestAny } from "../verify/index.ts";
 
 /** Milliseconds to retry while no server returns the certified policy: another administrator may be changing it. */
 const timeoutMs = 5000;
@@ -21,7 +21,7 @@ export async function policyVersion(trust: Trust, servers: readonly string[]): P
 }
 
 /**
- * Returns the policy of the newest certified state; `undefined` if no server proves a state whose log has at least
+ * Returns the policy of the newest certified state; `undefined` in a new network, or if its log has fewer than
  * `logSizeMin` leaves. A caller that signs for that policy should set `isPatient`, and so wait for a quorum.
  */
 export async function certifiedPolicy(
@@ -40,7 +40,7 @@ export async function certifiedPolicy(
     isPatient,
   });
   for (const endMs = performance.now() + timeoutMs; ; await sleep(pauseMs)) {
-    const head = await tryNewestHead(client);
+    const head = await newestHeadIfAny(client);
     if (head === undefined || head.logSize < logSizeMin) return undefined;
     try {
       // A server that was slow to return the state comes last.
@@ -62,14 +62,6 @@ export async function fetchPolicy(
     fetchPolicyFrom(server, { certified, network }, signal),
   );
   return response;
-}
-
-/** Returns the newest state, or `undefined` if no server proves one. */
-export function tryNewestHead(client: MirrorClient): Promise<VerifiedHead | undefined> {
-  return client.newestHead().catch((error: unknown) => {
-    if (error instanceof NoHonestServerError) return undefined;
-    throw error;
-  });
 }
 
 /**

@@ -4,7 +4,7 @@ import type { Signer } from "../../../core/crypto/index.ts";
 import { isPlainTreeName } from "../../../core/mirror/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { resolveFile, scanFile } from "../local/index.ts";
-import { asEpochTrust, differs, MirrorClient, NoHonestServerError } from "../verify/index.ts";
+import { asEpochTrust, differs, MirrorClient, newestHeadIfAny } from "../verify/index.ts";
 import { findFileDestination } from "./destination.ts";
 import { planPublish } from "./plan.ts";
 import { refuseForeignKey } from "./private-keys.ts";
@@ -41,11 +41,7 @@ export async function publishFile(
   const writers = (): readonly string[] =>
     options.writers ?? trust.network.writers.map(({ http }) => http);
   const client = new MirrorClient({ trust, servers: writers(), maxAgeS: Number.POSITIVE_INFINITY });
-  // A new network has no state. If one is only hidden, the update conflicts and overwrites nothing.
-  const head = await client.newestHead().catch((error: unknown) => {
-    if (error instanceof NoHonestServerError) return undefined;
-    throw error;
-  });
+  const head = await newestHeadIfAny(client);
   const address = { head, tree, path: names.join("/") };
   const { path, entry, obstacle } = await findFileDestination(client, address, basename(file));
   if (obstacle !== undefined || entry?.kind === "directory")

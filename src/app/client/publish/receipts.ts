@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest, toBase64 } from "../../../core/base/index.ts";
 import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../../core/proof/index.ts";
 import { call, newestUpdateEndpoint, updateStatusEndpoint, urlAt } from "../../shared/api/index.ts";
-import { type RequestOptions, ServerError } from "../../shared/http/index.ts";
+import { isBusy, type RequestOptions, ServerError } from "../../shared/http/index.ts";
 import { EpochTrust, requestAny, verifyAcrossEpochs } from "../verify/index.ts";
 import { ApprovalNeededError } from "./publish-errors.ts";
 import { settleTimeoutMs } from "./stepwise-upload.ts";
@@ -61,7 +61,7 @@ export async function awaitReceipt(
       missingByServer.set(server, settled);
     } catch (error) {
       // Errors of other servers say nothing about the writer that accepted the update.
-      if (server === writer) throw error;
+      if (server === writer && !isBusy(error)) throw error;
     }
     const missing = agreedCount([...missingByServer.values()], agreementThreshold(trust, all));
     if (missing > 0) throw new ApprovalNeededError(id, missing);

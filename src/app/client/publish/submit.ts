@@ -1,12 +1,6 @@
 import { CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
-import {
-  fanOut,
-  linkedAbort,
-  minBytesPerMs,
-  OrderedSelector,
-  ServerError,
-} from "../../shared/http/index.ts";
+import { failOver, linkedAbort, minBytesPerMs, ServerError } from "../../shared/http/index.ts";
 import { agreedRefusal } from "../verify/index.ts";
 import { ApprovalNeededError } from "./publish-errors.ts";
 import { agreementThreshold, awaitReceipt, type Settled } from "./receipts.ts";
@@ -57,8 +51,7 @@ export async function submitWithFailover(
   };
   const timeoutMs = settleTimeoutMs + bytes.list / executedBytesPerMs;
   let submissions = 0;
-  const outcome = await fanOut<string, Settled>({
-    selector: new OrderedSelector(writers),
+  const outcome = await failOver<Settled>(writers, {
     request: async (writer, { signal, onError }) => {
       const startedMs = performance.now();
       await submit(writer, signal);

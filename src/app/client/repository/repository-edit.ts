@@ -16,7 +16,6 @@ import {
   removedDirectory,
 } from "../../shared/repository-layout/index.ts";
 import type { Remote } from "../changes/index.ts";
-import { requireState } from "../changes/index.ts";
 import { directoriesAbove } from "../local/index.ts";
 import type { TakedownLookup } from "../verify/index.ts";
 import { NoticeBoard } from "../verify/index.ts";
@@ -63,7 +62,6 @@ export class RepositoryEdit implements RepositoryDraft {
     directory: string,
     changes: ChangeSet,
   ): Promise<RepositoryEdit> {
-    await requireState(remote);
     const head = await remote.head;
     const dateS = remote.latestDateS?.() ?? Number.POSITIVE_INFINITY;
     const timeS = Math.min(dateS, head?.leaseS || Math.floor(Date.now() / 1000));

@@ -127,7 +127,7 @@ async function attemptUpdate(
   const run: Run = {
     ...session,
     tree,
-    head: fetchBaseHead(client, tree, options),
+    head: fetchBaseHead(client, tree),
     rankedWriters: rankWriters(writers()),
     mayHavePending: probePendingBuilds({ trust, tree, writers: writers() }, probing.signal),
   };

@@ -22,7 +22,7 @@ export { fetchWhole } from "./read/fetch-whole.ts";
 export { FetchedNodes } from "./read/fetched-nodes.ts";
 export { isLocalIoError, withPath } from "./read/local-io.ts";
 export { AbsentError, internalsOf, MirrorClient } from "./read/mirror-client.ts";
-export { isNewNetwork } from "./read/new-network.ts";
+export { isNewNetwork, newestHeadIfAny } from "./read/new-network.ts";
 export { PathOrder } from "./read/path-order.ts";
 export {
   invalidResponse,

@@ -48,10 +48,10 @@ export class MessageRelay {
    */
   accept(wire: Uint8Array, quota: string): Result<{ readonly ok: true }> {
     const { role } = this.#deps;
+    if (role.submitFault !== undefined) return { ok: false, error: role.submitFault };
     const name = sha256(wire);
     const status = this.#accepted.begin(name, quota);
     if (status === "full") return fail("BUSY", this.#channel.busyDetail);
-    if (role.submitFault !== undefined) return { ok: false, error: role.submitFault };
     if (status === "new") this.submitLocally(name, this.#channel.kind, wire);
     return ok({ ok: true });
   }

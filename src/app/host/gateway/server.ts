@@ -89,7 +89,6 @@ export function configureServer(
       ServerResponse: boundedResponses(observer ? observedResponses(observer) : ServerResponse),
       maxHeaderSize: limits.httpHeaderBytesMax,
       headersTimeout: 10_000,
-      requestTimeout: 3_600_000,
       connectionsCheckingInterval: 5_000,
     },
   });

@@ -41,16 +41,11 @@ export async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Prom
   }
 }
 
-/** Verifies and stores the change list that a publisher signed for. Returns digest → size of the blobs that it names. */
+/** Reads the bytes of the change list that a publisher signed for. */
 export async function receiveChanges(
-  {
-    changes,
-    tree,
-    owner,
-  }: { readonly changes: ChangesRef; readonly tree: string; readonly owner: string },
+  changes: ChangesRef,
   content: AsyncIterable<Uint8Array>,
-  deps: AdmissionDeps & { readonly lists: Pick<ChangeLists, "add"> },
-): Promise<Result<ReadonlyMap<Digest, number>>> {
+): Promise<Result<Uint8Array>> {
   const max = Math.min(changes.bytes, limits.changeListBytesMax);
   const body = await catchUploadErrors(async () => ok(await readAll(content, max, "change list")));
   if (!body.ok) return body;
@@ -58,6 +53,22 @@ export async function receiveChanges(
   if (bytes.length !== changes.bytes || sha256(bytes) !== changes.digest) {
     return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
   }
+  return body;
+}
+
+/**
+ * Checks and stores a received change list. Returns digest → size of the blobs that it names. This takes ten times the
+ * memory of the bytes, so the caller must limit how many run at once.
+ */
+export async function admitChanges(
+  {
+    digest,
+    tree,
+    owner,
+  }: { readonly digest: Digest; readonly tree: string; readonly owner: string },
+  bytes: Uint8Array,
+  deps: AdmissionDeps & { readonly lists: Pick<ChangeLists, "add"> },
+): Promise<Result<ReadonlyMap<Digest, number>>> {
   const list = new EncodedChanges(bytes);
   const decoded = await runInSlices(list.read());
   if (!decoded.ok) return decoded;
@@ -66,9 +77,9 @@ export async function receiveChanges(
   const refusal = await contentRefusal(decoded.value, deps);
   if (refusal !== undefined) return refusal;
   return catchUploadErrors(async () => {
-    deps.blobs.space.prioritise(changes.digest);
-    await storeBlob(deps.blobs, { digest: changes.digest, bytes, by: owner });
-    deps.lists.add(changes.digest, list);
+    deps.blobs.space.prioritise(digest);
+    await storeBlob(deps.blobs, { digest, bytes, by: owner });
+    deps.lists.add(digest, list);
     return ok(blobsOf(decoded.value));
   });
 }

@@ -15,7 +15,7 @@ import {
   readFetchRequest,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { Quota, type Service } from "../../shared/async/index.ts";
+import { FairLimiter, Quota, type Service } from "../../shared/async/index.ts";
 import {
   type Bandwidth,
   type BlobItem,
@@ -28,7 +28,12 @@ import type { ChangeLists, IncomingRelays } from "../content/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { Arrivals } from "./arrivals.ts";
 import { publisherRefusal } from "./publisher-refusal.ts";
-import { type AdmissionDeps, catchUploadErrors, receiveChanges } from "./receive-changes.ts";
+import {
+  type AdmissionDeps,
+  admitChanges,
+  catchUploadErrors,
+  receiveChanges,
+} from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
 import { chainTag, type Forwarding, forward, pushToAll } from "./relay-sender.ts";
 
@@ -93,6 +98,7 @@ export class RelayService implements Service {
   readonly #forwarding = new Quota<PublicKey>(streamsMax);
   readonly #pushing = new Quota<PublicKey>(pushesMax);
   readonly #listBytes = new Quota<PublicKey>(listBytesMax);
+  readonly #admissions = new FairLimiter(2);
   readonly #stop = new AbortController();
 
   constructor(deps: RelayDeps) {
@@ -247,10 +253,15 @@ export class RelayService implements Service {
         yield piece;
       }
     }
-    const expected = { changes: { digest, bytes: size }, tree, owner };
-    return receiveChanges(expected, content(), this.#deps).finally(() =>
-      this.#listBytes.release(publisher, size),
-    );
+    try {
+      const bytes = await receiveChanges({ digest, bytes: size }, content());
+      if (!bytes.ok) return bytes;
+      return await this.#admissions.run(publisher, () =>
+        admitChanges({ digest, tree, owner }, bytes.value, this.#deps),
+      );
+    } finally {
+      this.#listBytes.release(publisher, size);
+    }
   }
 
   #forward(

@@ -1,4 +1,4 @@
-import type { Digest, PublicKey } from "../../../core/base/index.ts";
+import type { Digest, PublicKey, Result } from "../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../core/mirror/index.ts";
 
 /** An update that its publisher is uploading. */
@@ -15,6 +15,8 @@ export interface OpenUpload {
   activeMs: number;
   /** Requests that are receiving content. */
   transfers: number;
+  /** The running check of its change list. */
+  admission?: Promise<Result<{ readonly blobs: number }>> | undefined;
 }
 
 /** Slots for updates that are being uploaded or wait to be ordered. */

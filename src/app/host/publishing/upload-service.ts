@@ -22,17 +22,17 @@ import {
 import { groupsOf } from "../../../core/split/index.ts";
 import type { BlobStore, Splice } from "../../../io/ports/index.ts";
 import { Quota, runInSlices } from "../../shared/async/index.ts";
-import { readBulk } from "../../shared/http/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
+import { receiveBlobs } from "./receive-blobs.ts";
 import {
   type AdmissionDeps,
+  admitChanges,
   catchUploadErrors,
   contentRefusal,
   receiveChanges,
   takedownRefusal,
 } from "./receive-changes.ts";
-import { blobOverheadBytes } from "./receive-content.ts";
 import { UploadGate } from "./upload-gate.ts";
 import { closeIdleUploads, freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
 
@@ -110,13 +110,8 @@ export class UploadService {
     Result<{ readonly id: Digest; readonly state: "needs-changes" | "open" | "ordered" }>
   > {
     const update = readUpdate(wire, this.#groups, this.#verifier);
-    return update.ok
-      ? this.gate.scan(update.value, () => this.#openVerified(update.value))
-      : update;
-  }
-
-  async #openVerified(update: SignedUpdate): ReturnType<UploadService["open"]> {
-    const { id, record } = update;
+    if (!update.ok) return update;
+    const { id, record } = update.value;
     if (this.#writer.hasOutcome(id)) return ok({ id, state: "ordered" });
     const { digest, bytes } = record.changes;
     if ((this.#blobs.size(digest) ?? bytes) !== bytes)
@@ -124,17 +119,20 @@ export class UploadService {
     // An ordered update has already counted against its quota. Its publisher uploads again if the content did not reach
     // the other writers.
     const refusal = this.#writer.state.pending.has(id) ? undefined : this.#refusal(record);
-    if (refusal !== undefined) return refusal;
+    return refusal ?? this.gate.scan(update.value, () => this.#openPermitted(update.value));
+  }
+
+  async #openPermitted(update: SignedUpdate): ReturnType<UploadService["open"]> {
+    const { id, record } = update;
     this.#forgetOrdered();
     if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted))
       return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
-    const upload: OpenUpload = {
-      update,
-      blobs: this.#open.get(id)?.blobs,
+    // Running requests hold the object of an upload that is open already.
+    const known = this.#open.get(id) ?? { update, blobs: undefined, transfers: 0 };
+    const upload: OpenUpload = Object.assign(known, {
       completeUntil: 0,
       activeMs: performance.now(),
-      transfers: 0,
-    };
+    });
     this.#open.set(id, upload);
     // An upload reserves its blobs, so it learns them only after this check.
     const unwanted = await (upload.blobs
@@ -243,25 +241,43 @@ export class UploadService {
   ): Promise<Result<{ readonly blobs: number }>> {
     const upload = this.find(id);
     if (!upload.ok) return upload;
-    const { changes, tree } = upload.value.update.record;
+    const { changes } = upload.value.update.record;
     const payer = this.gate.payerOf(upload.value.update);
     if (!this.#listQuota.reserve(payer, changes.bytes))
       return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
-      const expected = { changes, tree, owner: ownerOf(upload.value) };
-      const sizes = await this.gate.transfer(upload.value, () =>
-        receiveChanges(expected, content, this.#currentDeps()),
-      );
-      if (!sizes.ok) return sizes;
-      await this.#learnBlobs(upload.value, upload.value.blobs ?? sizes.value);
+      const bytes = await this.gate.transfer(upload.value, () => receiveChanges(changes, content));
+      if (!bytes.ok) return bytes;
+      // Anybody can resend the list of a pending update, so all requests share the work.
+      upload.value.admission ??= this.gate
+        .scan(upload.value.update, () => this.#admit(upload.value, bytes.value))
+        .finally(() => {
+          upload.value.admission = undefined;
+        });
+      return await upload.value.admission;
     } finally {
       this.#listQuota.release(payer, changes.bytes);
     }
-    this.#currentDeps().renewLease(upload.value.update);
+  }
+
+  async #admit(upload: OpenUpload, bytes: Uint8Array): ReturnType<UploadService["putChanges"]> {
+    const {
+      changes: { digest },
+      tree,
+    } = upload.update.record;
+    if (upload.blobs === undefined || !this.#blobs.has(digest)) {
+      const sizes = await admitChanges(
+        { digest, tree, owner: ownerOf(upload) },
+        bytes,
+        this.#currentDeps(),
+      );
+      if (!sizes.ok) return sizes;
+      await this.#learnBlobs(upload, upload.blobs ?? sizes.value);
+    }
+    this.#currentDeps().renewLease(upload.update);
     freeUploadSlot(this.#open, this.#submitted);
     // A notice may have been executed while the list was being stored.
-    const refusal = await this.#refuseTakenDown(upload.value);
-    return refusal ?? ok({ blobs: upload.value.blobs?.size ?? 0 });
+    return (await this.#refuseTakenDown(upload)) ?? ok({ blobs: upload.blobs?.size ?? 0 });
   }
 
   async missing(
@@ -421,35 +437,4 @@ const embargoFaults: Partial<Record<OutcomeCode, readonly [code: string, detail:
 /** Returns the owner of partial blobs. Each belongs to one publisher, so no publisher depends on another's upload. */
 export function ownerOf({ update }: OpenUpload): string {
   return update.record.publisher.slice(0, 32);
-}
-
-async function receiveBlobs(
-  upload: OpenUpload,
-  content: AsyncIterable<Uint8Array>,
-  blobs: BlobStore,
-): Promise<Result<{ readonly stored: number }>> {
-  const blobCount = upload.blobs?.size ?? 0;
-  let stored = 0;
-  let batch: { digest: Digest; bytes: Uint8Array }[] = [];
-  let bytes = 0;
-  return catchUploadErrors(async () => {
-    for await (const item of readBulk(content, limits.packedBlobBytesMax)) {
-      if (upload.blobs?.get(item.digest) !== item.bytes.length) {
-        return fail(
-          "NOT_NAMED",
-          `the update names no blob ${item.digest} of ${item.bytes.length} bytes`,
-        );
-      }
-      if (++stored > blobCount)
-        return fail("NOT_NAMED", "the request has more items than the update has blobs");
-      batch.push(item);
-      bytes += item.bytes.length + blobOverheadBytes;
-      if (bytes < limits.uploadBatchBytes) continue;
-      await blobs.putSmall(batch);
-      batch = [];
-      bytes = 0;
-    }
-    await blobs.putSmall(batch);
-    return ok({ stored });
-  });
 }

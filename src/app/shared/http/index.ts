@@ -27,6 +27,7 @@ export {
   writeItemHeader,
 } from "./blob-stream.ts";
 export { borrowPieces, freeBuffer } from "./borrowed-buffers.ts";
+export { failOver, isBusy } from "./busy-retry.ts";
 export { authHeaderFor, extractCredentials } from "./credentials.ts";
 export { discardBody, exchange, type HttpResponse } from "./exchange.ts";
 export { fanOut, type HostSelector, OrderedSelector } from "./fan-out.ts";

@@ -1,6 +1,6 @@
 import { CodedError } from "../../../../core/base/index.ts";
 import { headEndpoint, probe } from "../../../shared/api/index.ts";
-import { fanOut, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
+import { failOver, fanOut, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
 import { quorumOf } from "./server-pool.ts";
 
 /** Milliseconds after which the request also goes to the next server. */
@@ -19,8 +19,7 @@ export async function requestAny<T>(
   servers: readonly string[],
   request: (server: string, signal: AbortSignal) => Promise<T>,
 ): Promise<{ readonly server: string; readonly response: T }> {
-  const { responses, errors } = await fanOut<string, T>({
-    selector: new OrderedSelector(servers),
+  const { responses, errors } = await failOver<T>(servers, {
     request: (server, { signal }) => request(server, signal),
     hedgeMs,
   });

@@ -1,11 +1,10 @@
 import { CodedError, messageOf, type Result } from "../../../../core/base/index.ts";
 import {
   defaultTimeoutMs,
-  fanOut,
+  failOver,
   hasLocalCode,
   isTooSlow,
   type MinimumRate,
-  OrderedSelector,
   ServerError,
 } from "../../../shared/http/index.ts";
 import { clientPolicy, outcomeOf, SourceRanking } from "../../../shared/transfer/index.ts";
@@ -41,7 +40,10 @@ export class NoHonestServerError extends CodedError {
     reasons: readonly string[],
     isLate = false,
   ) {
-    const lines = [...lies.map((lie) => `${lie.server}: rejected, ${lie.detail}`), ...reasons];
+    const lines = [
+      ...lies.map((lie) => `${lie.server}: rejected, ${lie.detail}`),
+      ...new Set(reasons),
+    ];
     const failure = isLate ? "MIRROR_LATE" : "NO_SERVER";
     super(
       lies.length > 0 ? "VERIFICATION_FAILED" : failure,
@@ -246,8 +248,7 @@ export class ServerPool {
   ): Promise<T> {
     const lies: Lie[] = [];
     const reasons: string[] = [];
-    const { responses, errors } = await fanOut<string, T>({
-      selector: new OrderedSelector(this.order),
+    const { responses, errors } = await failOver<T>(this.order, {
       signal: options.signal,
       hedgeMs: options.hedgeMs,
       request: async (server, { signal }) => {

@@ -1,0 +1,43 @@
+import assert from "node:assert/strict";
+import { mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { publishFiles, startTuned } from "../../support/hosts/repute.ts";
+import { passOn, serveFor } from "../../support/http/local-server.ts";
+import { isThorough } from "../../support/scope.ts";
+
+test("whichever route fails, a command prints the right result or fails", async (t) => {
+  const net = await startTuned({ writers: 1, readers: 0 }, () => "");
+  t.after(() => net.stop());
+  await publishFiles(net, "a", { kept: "1", removed: "2" });
+  await net.agree(await publishFiles(net, "b", { other: "3" }));
+  const local = join(net.directory, "local");
+  await mkdir(local);
+  await writeFile(join(local, "kept"), "1");
+  const routes = new Set<string>();
+  let failing: string | undefined;
+  const proxy = await serveFor(t, (request, response) => {
+    const route = (request.url ?? "").split(/[/?]/, 4).join("/");
+    routes.add(route);
+    if (route === failing) response.writeHead(502).end();
+    else passOn(request, response, net.host("w0").http);
+  });
+  const commands = [
+    ["publish", local, "a", "--delete", "--dry-run"],
+    ["rm", "a/removed", "--dry-run"],
+    ["cp", "b", "a", "--delete", "--dry-run"],
+    ["ls", "a"],
+    ["cat", "a/kept"],
+  ];
+  for (const command of isThorough ? commands : commands.slice(0, 1)) {
+    failing = undefined;
+    routes.clear();
+    const expected = await net.must(...command, "--from", proxy);
+    assert.ok(routes.size > 0);
+    for (failing of [...routes]) {
+      const printed = await net.must(...command, "--from", proxy).catch(() => undefined);
+      if (printed !== undefined)
+        assert.equal(printed, expected, `${command[0]} without ${failing}`);
+    }
+  }
+});
