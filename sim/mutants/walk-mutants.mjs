@@ -70,7 +70,7 @@ export const walkMutants = [
     put: "const stored = bytes ?? await withRetries(requests, address, () => client.getContentLength(",
     also: ["io/storage/s3-bucket.js", "isList || isCompletion(method, url)", "isList"],
     says: "an upload in parts has succeeded if the bucket answers 200",
-    story: "an upload in parts failed",
+    test: "io/storage/s3-bucket",
   },
   {
     file: "app/host/register-server/register-replica.js",

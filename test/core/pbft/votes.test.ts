@@ -6,6 +6,7 @@ import { algorithms } from "../../../src/app/shared/genesis/index.ts";
 import { decodeEvidence } from "../../../src/core/accountability/evidence.ts";
 import { encodeEvidence } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest } from "../../../src/core/base/index.ts";
+import { Ballots } from "../../../src/core/pbft/ballots.ts";
 import { genesisBatch, nextBatch } from "../../../src/core/pbft/batch.ts";
 import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { CrashRecovery } from "../../../src/core/pbft/crash-recovery.ts";
@@ -245,4 +246,24 @@ test("evidence against writers of both PBFT algorithms decodes to itself", () =>
       assert.deepEqual(read.value.evidence, { kind: "consensus", proof });
     }
   }
+});
+
+test("only votes for the same batch make a certificate", () => {
+  const ballots = new Ballots(
+    [0, 1, 2, 3].map((i) => Author(i)),
+    3,
+  );
+  const certified = [..."abaa"].map((letter, i) => {
+    const one = {
+      author: Author(i),
+      phase: "commit",
+      view: 0,
+      index: 1,
+      digest: digestOf(letter),
+      signature: new Uint8Array(64),
+    } as const;
+    ballots.add(one);
+    return ballots.certificate(one)?.votes.map(({ author }) => author);
+  });
+  assert.deepEqual(certified, [undefined, undefined, undefined, [0, 2, 3]]);
 });

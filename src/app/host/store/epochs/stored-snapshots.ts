@@ -133,6 +133,8 @@ export async function createSnapshot(
     [logKeys.unconfirmedSnapshot, encodeSnapshotRef(snapshot)],
     [logKeys.historyListOf, hasHistoryList ? fromHex(snapshot.digest) : undefined],
   ]);
+  // A writer votes for the snapshot, and replay does not restore this record.
+  await store.flushed();
   return snapshot;
 }
 
