@@ -32,6 +32,15 @@ export function delayAll(ms: number): void {
   fixedDelayMs = ms;
 }
 
+/** Name of a process → the line on which it receives. Its connections take turns, a segment each. */
+const downlinks = new Map<string, { readonly bytesPerMs: number; freeAtMs: number }>();
+const segmentBytes = 8192;
+
+/** Limits the rate at which a process receives from sockets, until there is a new network. */
+export function limitDownlink(name: string, bytesPerMs: number): void {
+  downlinks.set(name, { bytesPerMs, freeAtMs: 0 });
+}
+
 /** Name of a process → bytes that it has written to sockets since it was last cleared. */
 export const sentBytes = new Map<string, number>();
 
@@ -126,6 +135,16 @@ export class MemorySocket extends Duplex {
   override _write(piece: Buffer, _: BufferEncoding, done: (error?: Error) => void): void {
     if (this.connecting) return void this.once("connect", () => this._write(piece, _, done));
     if (this.#isBroken) return done(broken("EPIPE", "write"));
+    const line = downlinks.get(this.#other?.life.name ?? "");
+    if (line === undefined) return this.#transmit(piece, done);
+    const [segment, rest] = [piece.subarray(0, segmentBytes), piece.subarray(segmentBytes)];
+    const next = (): void =>
+      rest.length === 0 || this.destroyed ? done() : this._write(rest, _, done);
+    line.freeAtMs = Math.max(line.freeAtMs, trueMs()) + segment.length / line.bytesPerMs;
+    plan(line.freeAtMs - trueMs(), () => this.#transmit(segment, next), this.life);
+  }
+
+  #transmit(piece: Buffer, done: () => void): void {
     this.#touch();
     const bytes = Buffer.from(piece);
     this.bytesWritten += bytes.length;
@@ -277,6 +296,7 @@ let clients = 0;
 export function newNetwork(): void {
   favoured = undefined;
   fixedDelayMs = undefined;
+  downlinks.clear();
   sentBytes.clear();
   listeners.clear();
   ports = firstPort;

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { sampleOf } from "../support/scope.ts";
 
 const story = fileURLToPath(new URL("../machine/long-links.js", import.meta.url));
 
@@ -28,3 +29,11 @@ test("on long links, commands take few round trips, and every host sends one cop
       `${name}: ${counts[name]}, limit ${limit}`,
     );
 });
+
+const slow = fileURLToPath(new URL("../machine/slow-links.js", import.meta.url));
+
+for (const name of sampleOf(["epoch", "commits", "snapshot", "registers"], 4))
+  test(`a host catches up on a slow link: ${name}`, async () => {
+    const { stdout } = await promisify(execFile)(process.execPath, [slow, name]);
+    assert.equal(stdout, "caught up\n");
+  });

@@ -4,7 +4,7 @@ import { fields, read } from "../../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { AcceptedBatch, BatchPoint, BatchRange } from "../../../core/consensus/index.ts";
 import { call, commitsEndpoint } from "../../shared/api/index.ts";
-import { linkedAbort, ServerError } from "../../shared/http/index.ts";
+import { AdaptiveDeadline, linkedAbort, ServerError } from "../../shared/http/index.ts";
 import { type EpochTrust, NoHonestServerError, type ServerPool } from "../verify/index.ts";
 
 /** Maximum number of concurrent requests, and the milliseconds of silence after which another one starts (hedging). */
@@ -64,6 +64,7 @@ export interface PollOptions {
 export class BatchSource {
   readonly #pool: ServerPool;
   readonly #trust: EpochTrust;
+  readonly #deadline = new AdaptiveDeadline();
   #hasAnyResponded = false;
   /**
    * Selects the server to poll first. It advances after every small, slow response. Otherwise a server that trickles
@@ -115,6 +116,7 @@ export class BatchSource {
       poll.endRequest(server);
       if (result.ok && poll.isSatisfiedBy(result.value)) {
         this.#hasAnyResponded = true;
+        this.#deadline.onProgress();
         for (const silent of poll.inFlightSince(startedMs)) this.#pool.rememberLate(silent);
         return result.value;
       }
@@ -166,7 +168,9 @@ export class BatchSource {
     const timeoutMs = (wait + graceS) * 1000;
     try {
       const startedMs = performance.now();
-      const response = await call(server, commitsEndpoint, query, { signal, timeoutMs });
+      const response = await this.#deadline.run(timeoutMs, (limits) =>
+        call(server, commitsEndpoint, query, { ...limits, signal }),
+      );
       this.#adapt(response.length, performance.now() - startedMs);
       return await this.#verifyResponse(server, response, { network, last });
     } catch (error) {

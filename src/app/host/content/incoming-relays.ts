@@ -150,9 +150,12 @@ export class IncomingRelays {
       if (sample.digests.length === 0) return false;
       // The hint may be the dishonest host itself, so the sources take turns.
       const sources = [...new Set([awaited.hint ?? [], this.#writers()].flat())];
+      const probedMs = performance.now();
       const directBytes = await probe(sources[round % sources.length], sample, probeMs);
-      const relayRate = (relay.bytes - bytesBefore) / (ms + probeMs);
-      if (directBytes / probeMs > fasterFactor * relayRate) return !hasEnded();
+      // A probe ends early with its sample.
+      const tookMs = Math.min(probeMs, Math.max(1, performance.now() - probedMs));
+      const relayRate = (relay.bytes - bytesBefore) / (ms + tookMs);
+      if (directBytes / tookMs > fasterFactor * relayRate) return !hasEnded();
     }
   }
 }

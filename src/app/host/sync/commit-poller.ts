@@ -10,7 +10,7 @@ import {
 import { read } from "../../../core/codec/index.ts";
 import type { Protocol } from "../../../core/consensus/index.ts";
 import { call, commitsEndpoint, type FollowedEpoch } from "../../shared/api/index.ts";
-import { ServerError, type SsrfGuard } from "../../shared/http/index.ts";
+import { AdaptiveDeadline, ServerError, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { type FollowResponse, followResponseShape } from "./follow-response.ts";
@@ -53,6 +53,7 @@ export class CommitPoller {
   readonly #followerName: string | undefined;
   readonly #ssrfGuard: SsrfGuard | undefined;
   readonly #stop = new AbortController();
+  readonly #deadline = new AdaptiveDeadline();
   /**
    * Requests in flight. Bound: usually *f* + 1 and at most twice that, plus one per announcement; each has a timeout.
    */
@@ -145,6 +146,7 @@ export class CommitPoller {
       return this.#onNoCommits(source);
     const applied = await this.#consumer.apply(source, response.value);
     if (!applied.ok) return this.#onInvalid(source, applied.error);
+    if (this.#consumer.progress.commit > before.commit) this.#deadline.onProgress();
     return isAhead(this.#consumer.progress, before) ? "delivered" : "empty";
   }
 
@@ -168,11 +170,9 @@ export class CommitPoller {
     // same commits would wait for one another.
     const { isReady, isBehind } = this.#consumer;
     const wait = mode === "now" || !isReady || isBehind ? 0 : waitS;
-    const options = {
-      signal: this.#stop.signal,
-      timeoutMs: (wait + 15) * 1000,
-      ssrfGuard: this.#ssrfGuard,
-    };
-    return call(source, commitsEndpoint, { ...position, wait, tell, by }, options);
+    const options = { signal: this.#stop.signal, ssrfGuard: this.#ssrfGuard };
+    return this.#deadline.run((wait + 15) * 1000, (limits) =>
+      call(source, commitsEndpoint, { ...position, wait, tell, by }, { ...options, ...limits }),
+    );
   }
 }

@@ -6,7 +6,7 @@ import type { BatchPoint } from "../../../core/consensus/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { call, commitsEndpoint } from "../../shared/api/index.ts";
-import { ServerError } from "../../shared/http/index.ts";
+import { AdaptiveDeadline, defaultTimeoutMs, ServerError } from "../../shared/http/index.ts";
 import type { HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { followResponseShape } from "./follow-response.ts";
@@ -25,6 +25,7 @@ export class HistoryFetcher {
   readonly #verifier: Verifier;
   readonly #log: Log;
   readonly #stop = new AbortController();
+  readonly #deadline = new AdaptiveDeadline();
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
   /** Sources that were asked for the next batches. Bound: one entry per source; each useful response clears it. */
   readonly #tried = new Set<string>();
@@ -128,12 +129,14 @@ export class HistoryFetcher {
     const { group, epoch, consensus } = network;
     const known = this.#epochs.at(-1)?.epoch ?? epoch;
     const query = { after, wait: 0, group, epoch, known };
-    const bytes = await call(source, commitsEndpoint, query, { signal: this.#stop.signal }).catch(
-      (error: unknown) => {
+    const bytes = await this.#deadline
+      .run(defaultTimeoutMs, (limits) =>
+        call(source, commitsEndpoint, query, { ...limits, signal: this.#stop.signal }),
+      )
+      .catch((error: unknown) => {
         if (error instanceof ServerError && error.code === "HISTORY_GONE") this.#pruned.add(source);
         throw error;
-      },
-    );
+      });
     const response = read(bytes, followResponseShape(consensus), "response");
     if (!response.ok) return false;
     const end = this.#epochs.find(({ parent }) => parent?.network === network)?.parent?.at.commit;
@@ -144,6 +147,7 @@ export class HistoryFetcher {
     if (!verified.ok || verified.value.batches.length === 0) return false;
     this.#tried.clear();
     this.#pruned.clear();
+    this.#deadline.onProgress();
     await this.#store.past.store(verified.value.batches, verified.value.certificate);
     return true;
   }

@@ -10,6 +10,7 @@
  * - `ssrf-guard.ts` keeps URLs that others chose out of private networks (SSRF).
  */
 
+export { AdaptiveDeadline } from "./adaptive-deadline.ts";
 export {
   type Bandwidth,
   createBandwidth,
