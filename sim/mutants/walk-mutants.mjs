@@ -141,7 +141,7 @@ export const walkMutants = [
     find: 'this.#effects.push({ type: "checkpoint", note: plan.parent.note });',
     put: "",
     says: "a plan to split brings no news",
-    story: "a split while one member lacks",
+    test: "core/replica/splitting",
   },
   {
     file: "app/host/store/recovery/replay.js",

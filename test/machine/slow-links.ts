@@ -1,6 +1,7 @@
 // Lets a host catch up on a line of 64 kB/s, with data that no fixed deadline allows for. The argument names the story.
+import { editConfig } from "../support/hosts/edit-config.ts";
 import "./install.ts";
-import { appendFile, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Appender } from "../../src/app/client/broadcast/index.ts";
@@ -10,6 +11,7 @@ import { allCommands } from "../../src/cli/command-table.ts";
 import { defined } from "../../src/core/base/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import { bytesOf } from "../support/storage/blob-rules.ts";
+import { reconfigure } from "../walk/steps/accidents.ts";
 import { endEpoch } from "../walk/steps/members.ts";
 import { World } from "../walk/world.ts";
 import { simulated } from "./ground.ts";
@@ -59,16 +61,17 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     }),
   snapshot: (world) =>
     missing(world, "r0", async () => {
+      // Without the history, only the snapshot helps.
+      for (const name of world.model.writers)
+        await reconfigure(world, name, (home) =>
+          editConfig(home, { retain: { history: "epoch" } }),
+        );
       await publish(
         world,
         "many",
-        Array.from({ length: 4000 }, (_, i) => String(i).padEnd(250, "-")),
+        Array.from({ length: 6000 }, (_, i) => String(i).padEnd(250, "-")),
       );
       await endEpoch(world);
-      await appendFile(
-        join(world.host("r0").home, "config", "config.toml"),
-        "\n[sync]\nreplay_max = 0\n",
-      );
       await sleep(10_000);
     }),
   registers: async (world) => {

@@ -332,6 +332,15 @@ describe("agreeing on a split", () => {
     four = new Hosts();
   });
 
+  test("a member that lacks the checkpoint of a plan learns it from the plan", () => {
+    const host = four.boot(Author(0));
+    assert.ok(host.addPlan(plan.wire).ok);
+    assert.deepEqual(
+      host.poll(pointOf(5)).filter(({ type }) => type === "checkpoint"),
+      [{ type: "checkpoint", note: plan.parent.note }],
+    );
+  });
+
   test("no host signs before all members of its side have consented", () => {
     four.join(plan, 0, 2);
     four.join(other, 0, 3);
