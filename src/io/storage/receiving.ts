@@ -71,11 +71,11 @@ export async function writeReceived(
   let flushedMs = performance.now();
   const flush = async (): Promise<void> => {
     const block = buffer.subarray(0, buffered);
-    [buffered, flushedMs] = [0, performance.now()];
+    buffered = 0;
     if (block.length === 0) return;
     target.sums.update(block);
     await writer.begin(block, position - block.length);
-    [buffer, other] = [other, buffer];
+    [buffer, other, flushedMs] = [other, buffer, performance.now()];
   };
   try {
     for await (const piece of tagSourceErrors(content)) {

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
+import { Readable } from "node:stream";
 import { test } from "node:test";
+import { putSpliced } from "../../../src/app/host/content/index.ts";
 import { UploadGate } from "../../../src/app/host/publishing/upload-gate.ts";
 import type { OpenUpload } from "../../../src/app/host/publishing/upload-quota.ts";
-import { ok } from "../../../src/core/base/index.ts";
+import { limits, ok } from "../../../src/core/base/index.ts";
 
 const upload = (publisher: string, size: number, id = "new") =>
   ({ update: { id, record: { publisher } }, blobs: { size } }) as unknown as OpenUpload;
@@ -37,4 +39,29 @@ test("publishers take turns to scan", async () => {
     [..."aaaaaaaab"].map((key) => gate.scan(upload(key, 1).update, async () => order.push(key))),
   );
   assert.equal(order.indexOf("b"), 5);
+});
+
+test("a publisher applies few deltas at once", async () => {
+  const gate = new UploadGate(() => false);
+  for (const round of ["first", "after all have ended"]) {
+    const results = await Promise.all(
+      [..."aaaaaaaaaab"].map((key) => gate.splice(upload(key, 1), async () => ok(key))),
+    );
+    assert.equal(results.map((one) => (one.ok ? one.value : "-")).join(""), "aaaaaaaa--b", round);
+  }
+});
+
+test("a delta is refused unread if each of its bytes costs a chunk", async () => {
+  const blobs = { size: () => 2 ** 20, putLarge: async () => true };
+  const put = (first: number) => {
+    const copies = Array.from({ length: 1000 }, (_, at) => ({
+      at,
+      baseAt: first + (at % 2),
+      length: 1,
+    }));
+    const blob = { size: 1000, offset: 0, splice: { prefix: 0, suffix: 0, copies } };
+    return putSpliced(blobs as never, blob as never, Readable.from([]));
+  };
+  assert.equal(await put(0), true);
+  await assert.rejects(put(limits.blobChunkBytes - 1), /too scattered/);
 });

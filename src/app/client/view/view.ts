@@ -145,9 +145,7 @@ export async function selectState(
     .catch(async (error: unknown) => {
       // No signature proves this, so it keeps the code of a failure.
       const isEmpty =
-        error instanceof NotKeptError &&
-        error.lies.length === 0 &&
-        (await isNewNetwork(client.servers));
+        error instanceof NotKeptError && error.lies.length === 0 && (await isNewNetwork(client));
       throw isEmpty
         ? new NoHonestServerError(
             "a state: they report that nothing is published yet",

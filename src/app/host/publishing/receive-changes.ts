@@ -61,11 +61,7 @@ export async function receiveChanges(
  * memory of the bytes, so the caller must limit how many run at once.
  */
 export async function admitChanges(
-  {
-    digest,
-    tree,
-    owner,
-  }: { readonly digest: Digest; readonly tree: string; readonly owner: string },
+  { digest, tree }: { readonly digest: Digest; readonly tree: string },
   bytes: Uint8Array,
   deps: AdmissionDeps & { readonly lists: Pick<ChangeLists, "add"> },
 ): Promise<Result<ReadonlyMap<Digest, number>>> {
@@ -78,7 +74,7 @@ export async function admitChanges(
   if (refusal !== undefined) return refusal;
   return catchUploadErrors(async () => {
     deps.blobs.space.prioritise(digest);
-    await storeBlob(deps.blobs, { digest, bytes, by: owner });
+    await storeList(deps.blobs, digest, bytes);
     deps.lists.add(digest, list);
     return ok(blobsOf(decoded.value));
   });
@@ -129,13 +125,11 @@ export async function takedownRefusal(
   );
 }
 
-async function storeBlob(
-  blobs: BlobStore,
-  { digest, bytes, by }: { readonly digest: Digest; readonly bytes: Uint8Array; by: string },
-): Promise<void> {
+async function storeList(blobs: BlobStore, digest: Digest, bytes: Uint8Array): Promise<void> {
   if (bytes.length <= limits.packedBlobBytesMax) return blobs.putSmall([{ digest, bytes }]);
   const chunks = (async function* () {
     yield bytes;
   })();
-  await blobs.putLarge({ digest, size: bytes.length, offset: 0, by }, chunks);
+  // No client can hold the partial file of this owner.
+  await blobs.putLarge({ digest, size: bytes.length, offset: 0, by: "list" }, chunks);
 }

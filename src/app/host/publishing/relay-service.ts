@@ -212,7 +212,7 @@ export class RelayService implements Service {
     });
     const arrivals = via.length === 0 ? undefined : this.#forward(ticket, { via, owner });
     try {
-      const sizes = await this.#storeChanges(ticket, { stream, first, owner, relay });
+      const sizes = await this.#storeChanges(ticket, { stream, first, relay });
       if (!sizes.ok) return sizes;
       arrivals?.add(first);
       relay.sizes = sizes.value;
@@ -238,11 +238,10 @@ export class RelayService implements Service {
     from: {
       readonly stream: BlobStreamReader;
       readonly first: BlobItem;
-      readonly owner: string;
       readonly relay: { onBytes(bytes: number): void };
     },
   ): Promise<Result<ReadonlyMap<Digest, number>>> {
-    const { stream, first, owner, relay } = from;
+    const { stream, first, relay } = from;
     if (first.digest !== digest || first.size !== size || first.start > 0)
       return fail("NOT_NAMED", "the first item is not the change list that the ticket names");
     if (!this.#listBytes.reserve(publisher, size))
@@ -257,7 +256,7 @@ export class RelayService implements Service {
       const bytes = await receiveChanges({ digest, bytes: size }, content());
       if (!bytes.ok) return bytes;
       return await this.#admissions.run(publisher, () =>
-        admitChanges({ digest, tree, owner }, bytes.value, this.#deps),
+        admitChanges({ digest, tree }, bytes.value, this.#deps),
       );
     } finally {
       this.#listBytes.release(publisher, size);

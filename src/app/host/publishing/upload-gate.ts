@@ -25,6 +25,7 @@ export class UploadGate {
     own: limits.uploadMemoryBytesMax,
     all: 3 * limits.uploadMemoryBytesMax,
   });
+  readonly #splices = new Quota<string>({ own: 8, all: 32 });
   readonly #scans = new FairLimiter(scansAtOnce);
   /** The transfers that keep the blobs of an upload in memory, and who pays for those. Bound: `#memory`. */
   readonly #holders = new Map<Blobs, { readonly payer: string; count: number }>();
@@ -41,6 +42,17 @@ export class UploadGate {
   /** Runs work that visits all blobs of an update, and never waits for its client. Throws BusyError. */
   scan<T>(update: SignedUpdate, work: () => Promise<T>): Promise<T> {
     return this.#scans.run(this.payerOf(update), work);
+  }
+
+  /**
+   * Like {@link transfer}, for a delta: a few bytes make this host read and hash a whole blob. After OVER_QUOTA, clients
+   * send the blob itself.
+   */
+  async splice<T>(upload: OpenUpload, work: () => Promise<Result<T>>): Promise<Result<T>> {
+    const payer = this.payerOf(upload.update);
+    if (!this.#splices.reserve(payer, 1))
+      return fail("OVER_QUOTA", "this writer is applying too many deltas; send the whole blob");
+    return this.transfer(upload, work).finally(() => this.#splices.release(payer, 1));
   }
 
   /** Runs work that waits for its client. Meanwhile the upload is not idle. Error code: BUSY. */

@@ -266,11 +266,7 @@ export class UploadService {
       tree,
     } = upload.update.record;
     if (upload.blobs === undefined || !this.#blobs.has(digest)) {
-      const sizes = await admitChanges(
-        { digest, tree, owner: ownerOf(upload) },
-        bytes,
-        this.#currentDeps(),
-      );
+      const sizes = await admitChanges({ digest, tree }, bytes, this.#currentDeps());
       if (!sizes.ok) return sizes;
       await this.#learnBlobs(upload, upload.blobs ?? sizes.value);
     }
@@ -326,9 +322,10 @@ export class UploadService {
       base === undefined
         ? this.#currentDeps().intake.putLarge(blob, content)
         : putSpliced(this.#blobs, { ...blob, splice: base }, content);
-    return this.gate.transfer(upload.value, () =>
-      catchUploadErrors(async () => ok({ complete: await put() })),
-    );
+    const work = () => catchUploadErrors(async () => ok({ complete: await put() }));
+    return base === undefined
+      ? this.gate.transfer(upload.value, work)
+      : this.gate.splice(upload.value, work);
   }
 
   async offset(id: Digest, digest: Digest): Promise<Result<number>> {

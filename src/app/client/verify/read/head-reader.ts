@@ -178,6 +178,12 @@ export class HeadReader {
     return responses;
   }
 
+  /** Whether this client has ever seen a published state. */
+  async hasSeenState(): Promise<boolean> {
+    const mark = await this.#marks?.read();
+    return [mark, mark?.receipt].some((seen) => (seen?.height ?? 0) > 0);
+  }
+
   remember(state: VerifiedHead): Promise<void> {
     return this.#serialise(async () => {
       const mark = await this.#marks?.read();

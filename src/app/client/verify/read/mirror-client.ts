@@ -45,6 +45,7 @@ export class AbsentError extends CodedError {
 interface ClientInternals {
   readonly nodes: FetchedNodes;
   readonly heads: HeadReader;
+  readonly trust: EpochTrust;
 }
 
 /** Bound: one weak entry per client. */
@@ -78,7 +79,7 @@ export class MirrorClient extends ContentClient {
     this.#trust = asEpochTrust(trust);
     this.pool.sources.trust = this.#trust;
     this.#heads = new HeadReader(this.pool, this.#trust, options);
-    internals.set(this, { nodes: this.#nodes, heads: this.#heads });
+    internals.set(this, { nodes: this.#nodes, heads: this.#heads, trust: this.#trust });
   }
 
   /**

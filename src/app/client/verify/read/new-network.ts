@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { VerifiedHead } from "../../../../core/proof/index.ts";
 import { call, statusEndpoint } from "../../../shared/api/index.ts";
 import { fanOut, OrderedSelector } from "../../../shared/http/index.ts";
-import type { MirrorClient } from "./mirror-client.ts";
+import { internalsOf, type MirrorClient } from "./mirror-client.ts";
 import { NoHonestServerError, quorumOf } from "./server-pool.ts";
 
 /** Delays between requests for the first state of servers that are about to serve one, milliseconds. */
@@ -19,7 +19,7 @@ export function newestHeadIfAny(
   const attempt = ([delayMs, ...later]: readonly number[]): Promise<VerifiedHead | undefined> =>
     client.newestHead(options).catch(async (error: unknown) => {
       if (!(error instanceof NoHonestServerError)) throw error;
-      const age = await reportedAge(client.servers);
+      const age = await networkAge(client);
       if (age === "new") return undefined;
       if (age === "unknown" || delayMs === undefined) throw error;
       await sleep(delayMs);
@@ -28,14 +28,29 @@ export function newestHeadIfAny(
   return attempt(retriesMs);
 }
 
-/** Whether nothing is published yet. A quorum must report that, or more servers than can be faulty if none objects. */
-export async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
-  return (await reportedAge(servers)) === "new";
+type Age = "new" | "used" | "unconfirmed" | "unknown";
+
+/** Whether nothing is published yet. */
+export async function isNewNetwork(client: MirrorClient): Promise<boolean> {
+  return (await networkAge(client)) === "new";
 }
 
-async function reportedAge(servers: readonly string[]): Promise<"new" | "used" | "unknown"> {
-  const enough = quorumOf(servers.length);
-  const faultyMax = servers.length - enough;
+async function networkAge(client: MirrorClient): Promise<Age> {
+  const { heads, trust } = internalsOf(client);
+  if (await heads.hasSeenState()) return "used";
+  const { faults, writers } = trust.network;
+  const age = await reportedAge(client.servers, faults.f);
+  const committee = writers.map(({ http }) => http.replace(/\/+$/, ""));
+  return age === "unconfirmed" ? reportedAge(committee, faults.f) : age;
+}
+
+/** A network is new if a quorum of the servers report that, or more than can be faulty while none objects. */
+async function reportedAge(servers: readonly string[], f: number): Promise<Age> {
+  const faultyMax = Math.max(
+    servers.length - quorumOf(servers.length),
+    Math.min(f, servers.length - 1),
+  );
+  const enough = Math.max(quorumOf(servers.length), faultyMax + 1);
   let objections = 0;
   const result = await fanOut<string, void>({
     selector: new OrderedSelector(servers, { atOnce: servers.length, enough }),
@@ -48,5 +63,6 @@ async function reportedAge(servers: readonly string[]): Promise<"new" | "used" |
     isFinal: () => objections > faultyMax,
   }).catch(() => undefined);
   if (result === undefined || (objections > 0 && !result.isEnough)) return "used";
-  return result.responses.size > faultyMax ? "new" : "unknown";
+  if (result.responses.size === 0) return "unknown";
+  return result.responses.size > faultyMax ? "new" : "unconfirmed";
 }
