@@ -45,7 +45,7 @@ test("a publisher applies few deltas at once", async () => {
   const gate = new UploadGate(() => false);
   for (const round of ["first", "after all have ended"]) {
     const results = await Promise.all(
-      [..."aaaaaaaaaab"].map((key) => gate.splice(upload(key, 1), async () => ok(key))),
+      [..."aaaaaaaaaab"].map((key) => gate.splice(upload(key, 100), async () => ok(key))),
     );
     assert.equal(results.map((one) => (one.ok ? one.value : "-")).join(""), "aaaaaaaa--b", round);
   }

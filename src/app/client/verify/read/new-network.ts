@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { CodedError } from "../../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../../core/proof/index.ts";
 import { call, statusEndpoint } from "../../../shared/api/index.ts";
 import { fanOut, OrderedSelector } from "../../../shared/http/index.ts";
@@ -58,7 +59,7 @@ async function reportedAge(servers: readonly string[], f: number): Promise<Age> 
       const { height, isBehind } = await call(server, statusEndpoint, {}, { signal });
       if (height === 0 && !isBehind) return;
       objections++;
-      throw new Error("the network is not new");
+      throw new CodedError("NO_SERVER", "the network is not new");
     },
     isFinal: () => objections > faultyMax,
   }).catch(() => undefined);
