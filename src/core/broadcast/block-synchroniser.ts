@@ -1,5 +1,6 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
 import { Fetcher, type RetryMs } from "./fetcher.ts";
+import { RequestWindows } from "./request-windows.ts";
 
 /** Minimum time until the next check for missing records, milliseconds. */
 const minWaitMs = 20;
@@ -22,6 +23,7 @@ export class BlockSynchroniser<Name> {
   #broadcastRequests = 0;
   /** Peer → how many broadcast requests it has responded to, or that a lost link has voided. Bound: one counter per writer. */
   readonly #broadcastResponses = new Map<Author, number>();
+  readonly windows: RequestWindows = new RequestWindows({ size: 3, timeoutMs: 2000 });
   #isDirty = false;
 
   /** `keyOf` returns a unique key for a name, and `graceMs` the time until a missing record is requested. */
@@ -33,7 +35,7 @@ export class BlockSynchroniser<Name> {
       retryMs = { first: 400, longest: 30_000 },
     }: { readonly graceMs?: (name: Name) => number; readonly retryMs?: RetryMs } = {},
   ) {
-    this.#fetcher = new Fetcher(random, retryMs);
+    this.#fetcher = new Fetcher(random, retryMs, (peer) => this.windows.stateOf(peer));
     this.#keyOf = keyOf;
     this.#graceMs = graceMs;
   }
@@ -66,6 +68,7 @@ export class BlockSynchroniser<Name> {
     nowMs: number,
   ): readonly { readonly peer: Author; readonly names: readonly Name[] }[] {
     this.#isDirty = false;
+    this.windows.advance(nowMs);
     if (missing.length === 0) {
       this.#referrers.clear();
       this.#fetcher.requests([], reachable, nowMs);
@@ -86,8 +89,10 @@ export class BlockSynchroniser<Name> {
       "a request fits a message",
     );
     assert(requests.length <= reachable.size, "a peer gets one request at a time");
-    for (const { peer } of requests)
+    for (const { peer } of requests) {
       this.#outstanding.set(peer, (this.#outstanding.get(peer) ?? 0) + 1);
+      this.windows.onRequest(peer);
+    }
     return requests.map(({ peer, keys }) => ({
       peer,
       names: keys.flatMap((key) => names.get(key) ?? []),
@@ -102,11 +107,13 @@ export class BlockSynchroniser<Name> {
   /** Forgets the outstanding requests to a peer, because its link is down. */
   forget(peer: Author): void {
     this.#outstanding.delete(peer);
+    this.windows.forget(peer);
     this.#broadcastResponses.set(peer, this.#broadcastRequests);
   }
 
   /** Records a response. Returns whether a request to `peer` was outstanding. */
   settleRequest(peer: Author): boolean {
+    this.windows.onResponse(peer);
     const outstanding = this.#outstanding.get(peer) ?? 0;
     if (outstanding > 0) this.#outstanding.set(peer, outstanding - 1);
     if (outstanding > 0) return true;

@@ -1,4 +1,5 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
+import type { RequestWindows } from "./request-windows.ts";
 
 /** A missing item, by name. Items with a lower `rank` are requested first. */
 export interface MissingItem {
@@ -48,8 +49,10 @@ export class Fetcher {
   readonly #attempts = new Map<string, Attempt>();
 
   readonly #retryMs: RetryMs;
+  readonly #windowOf: RequestWindows["stateOf"];
 
-  constructor(random: Prng, retryMs: RetryMs) {
+  constructor(random: Prng, retryMs: RetryMs, windowOf: RequestWindows["stateOf"] = () => "open") {
+    this.#windowOf = windowOf;
     this.#retryMs = retryMs;
     this.#random = random;
   }
@@ -97,14 +100,18 @@ export class Fetcher {
     for (const key of this.#attempts.keys()) if (!keys.has(key)) this.#attempts.delete(key);
   }
 
-  #choose(item: MissingItem, attempt: Attempt, reachable: ReadonlySet<Author>): Author | undefined {
-    if (item.hint !== undefined && reachable.has(item.hint) && !attempt.tried.has(item.hint))
-      return item.hint;
-    let others = [...reachable].filter((peer) => !attempt.tried.has(peer));
-    if (others.length === 0) {
-      attempt.tried.clear();
-      others = [...reachable];
-    }
+  /** A pass waits for a full window, so that requests for invented items cannot keep an item from its only holder. */
+  #choose(
+    { hint }: MissingItem,
+    { tried }: Attempt,
+    reachable: ReadonlySet<Author>,
+  ): Author | undefined {
+    const isCandidate = (peer: Author): boolean =>
+      !tried.has(peer) && this.#windowOf(peer) === "open";
+    if (hint !== undefined && reachable.has(hint) && isCandidate(hint)) return hint;
+    const peers = [...reachable];
+    if (peers.every((peer) => tried.has(peer) || this.#windowOf(peer) === "overdue")) tried.clear();
+    const others = peers.filter(isCandidate);
     return others[this.#random.below(others.length)];
   }
 }

@@ -1,4 +1,5 @@
 import { type Author, assert, defined, limits, type Prng } from "../base/index.ts";
+import { RequestWindows } from "./request-windows.ts";
 
 /** How soon an algorithm requests missing batches. */
 interface CatchUpPolicy {
@@ -54,10 +55,12 @@ export class StateTransfer {
    */
   readonly #outstanding = new Map<Author, number>();
 
+  readonly #windows: RequestWindows;
   readonly #policy: CatchUpPolicy;
 
   constructor(random: Prng, policy: CatchUpPolicy = defaultPolicy) {
     this.#policy = policy;
+    this.#windows = new RequestWindows({ size: 1, timeoutMs: policy.responseTimeoutMs });
     this.#random = random;
   }
 
@@ -90,6 +93,7 @@ export class StateTransfer {
 
   forget(peer: Author): void {
     this.#hints.delete(peer);
+    this.#windows.forget(peer);
     this.#outstanding.delete(peer);
     if (this.#inFlight?.peer === peer) this.#strike();
   }
@@ -99,6 +103,7 @@ export class StateTransfer {
     const outstanding = this.#outstanding.get(peer) ?? 0;
     if (outstanding <= 1) this.#outstanding.delete(peer);
     else this.#outstanding.set(peer, outstanding - 1);
+    this.#windows.onResponse(peer);
     return outstanding > 0;
   }
 
@@ -132,6 +137,7 @@ export class StateTransfer {
     },
     nowMs: number,
   ): Author | undefined {
+    this.#windows.advance(nowMs);
     if (this.#inFlight !== undefined && nowMs >= this.#inFlight.untilMs) this.#strike();
     assert(
       this.#inFlight === undefined || this.#outstanding.has(this.#inFlight.peer),
@@ -149,7 +155,11 @@ export class StateTransfer {
     const isUrgent = isFar || nowMs >= this.#laggingSinceMs + this.#policy.timeoutMs;
     // Without an endorsed batch ahead, only the peers that claim to be ahead can have more.
     const candidates = endorsedIndex > lastIndex ? [...reachable] : claimants;
-    const peer = this.#choose(candidates.filter((candidate) => reachable.has(candidate)));
+    const peer = this.#choose(
+      candidates.filter(
+        (candidate) => reachable.has(candidate) && this.#windows.stateOf(candidate) === "open",
+      ),
+    );
     if (!isUrgent || peer === undefined) return undefined;
     this.#inFlight = {
       peer,
@@ -158,6 +168,7 @@ export class StateTransfer {
       isFar,
     };
     this.#outstanding.set(peer, (this.#outstanding.get(peer) ?? 0) + 1);
+    this.#windows.onRequest(peer);
     return peer;
   }
 

@@ -85,7 +85,7 @@ export class DagParticipant implements Consensus {
         maySign: deps.maySign && !hasLeft,
       },
     });
-    this.#requests = new PeerRequests(new Prng(seed), deps.onItsWayMs);
+    this.#requests = new PeerRequests(new Prng(seed), config.rule.f, deps.onItsWayMs);
     this.#crashRecovery = new CrashRecovery(config.rule.parentQuorum, !deps.maySign);
     this.#handshakes = new StartupHandshakes(config.keys.length, config.rule.parentQuorum);
     const { stateTransfer, synchroniser } = this.#requests;

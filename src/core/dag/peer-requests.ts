@@ -23,16 +23,29 @@ export class PeerRequests {
   readonly stateTransfer: StateTransfer;
   readonly antiEntropy: AntiEntropy = new AntiEntropy();
   readonly #pushGrace = new PushGrace();
+  readonly #f: number;
+  /** While this host's own line is full, a request would only add a copy of what is queued there. */
+  #queueingMs = 0;
+  /** The newest commit, and when blocks last led to one without a state transfer. */
+  readonly #progress = { index: 0, liveMs: Number.NEGATIVE_INFINITY };
 
-  constructor(random: Prng, inTransitMs: OnItsWay = () => 0) {
+  constructor(random: Prng, f: number, inTransitMs: OnItsWay = () => 0) {
+    this.#f = f;
     this.synchroniser = new BlockSynchroniser(random, refKey, {
-      graceMs: (ref) => Math.max(inTransitMs(ref.author), this.#pushGrace.grant(ref)),
+      graceMs: (ref) =>
+        Math.max(
+          inTransitMs(ref.author),
+          this.#pushGrace.grant(ref),
+          this.#pushGrace.mayArrive(ref) ? this.#queueingMs : 0,
+        ),
     });
     this.stateTransfer = new StateTransfer(random);
   }
 
-  /** Records a pushed block, before the state machine takes it. */
+  /** Records an input, before the state machine takes it. */
   onInput(input: DagInput, monotonicMs: number): void {
+    if (input.type === "certified")
+      this.#progress.index = input.commits.at(-1)?.commit.index ?? this.#progress.index;
     if (input.type !== "block" || input.delivery !== "pushed") return;
     this.#pushGrace.advance(monotonicMs);
     this.#pushGrace.onPushed(input.block.ref, input.block.wire.length);
@@ -52,6 +65,8 @@ export class PeerRequests {
     reachable: ReadonlySet<Author>,
     monotonicMs: number,
   ): { readonly requests: readonly PeerRequest[]; readonly wakesAtMs: readonly number[] } {
+    this.synchroniser.windows.advance(monotonicMs);
+    this.#queueingMs = this.synchroniser.windows.queueingMs(this.#f);
     const requests = [
       ...this.#blockRequests(dag, reachable, monotonicMs),
       ...this.#commitRequests(dag, reachable, monotonicMs),
@@ -87,7 +102,14 @@ export class PeerRequests {
   ): PeerRequest[] {
     const lastIndex = dag.lastCommit.index;
     const { endorsedIndex } = dag;
-    const peer = this.stateTransfer.next({ lastIndex, endorsedIndex, reachable }, monotonicMs);
+    const progress = this.#progress;
+    if (lastIndex > progress.index) [progress.index, progress.liveMs] = [lastIndex, monotonicMs];
+    const sources =
+      monotonicMs < progress.liveMs + this.#queueingMs ? new Set<Author>() : reachable;
+    const peer = this.stateTransfer.next(
+      { lastIndex, endorsedIndex, reachable: sources },
+      monotonicMs,
+    );
     return peer === undefined ? [] : [{ peer, message: { type: "sync", after: lastIndex } }];
   }
 

@@ -54,6 +54,12 @@ export class PushGrace {
     if (known !== undefined) known.bytes = 0;
   }
 
+  /** Whether the link from a block's author may still bring it. */
+  mayArrive({ author, round }: Ref): boolean {
+    const known = this.#authors.get(author);
+    return known !== undefined && known.bytes > 0 && round > known.round;
+  }
+
   /** Returns the time until a missing block is first requested, milliseconds. */
   grant({ author, round }: Ref): number {
     const known = this.#authors.get(author);

@@ -21,7 +21,7 @@ function after(sizes: readonly number[]): PushGrace {
 }
 
 test("under load, a missing block is requested only after its grace", () => {
-  const requests = new PeerRequests(new Prng(1));
+  const requests = new PeerRequests(new Prng(1), 1);
   for (const author of [1, 2]) {
     const block = { ref: refOf(author, 1), wire: new Uint8Array(100_000) } as VerifiedBlock;
     requests.onInput({ type: "block", block, from: Author(author), delivery: "pushed" }, 0);

@@ -5,9 +5,9 @@ import { after, before, describe, test } from "node:test";
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { appendVia, readOrder } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
-import { publishFiles } from "../../support/hosts/repute.ts";
+import { publishFiles, startTuned } from "../../support/hosts/repute.ts";
 import { sampleDirectory } from "../../support/sample-directory.ts";
-import { whenLong } from "../../support/scope.ts";
+import { whenLong, whenThorough } from "../../support/scope.ts";
 
 const noServer = "http://127.0.0.1:1";
 
@@ -241,3 +241,45 @@ describe("a network that is refounded although its committee is alive", () => {
     await publishFiles(net, "demo", { "a.txt": "last\n" });
   });
 });
+
+test(
+  "a lost writer that returns after the new committee's first epoch is stopped, and stops nobody",
+  whenThorough,
+  async (t) => {
+    const net = await startTuned({ writers: 1, readers: 1 }, () => "");
+    const [old, reader] = [net.host("w0"), net.host("r0")];
+    const anew = await joinerOf(net, "n0", { from: reader.http });
+    t.after(() => anew.host.end("SIGKILL").then(() => net.stop()));
+    await net.agree(await publishFiles(net, "demo", { "a.txt": "first\n" }));
+    await reader.end();
+    await publishFiles(net, "demo", { "a.txt": "later\n" });
+    await old.end();
+    await Promise.all([reader.start(), anew.host.start()]);
+    const by = [
+      "--sign-with",
+      net.testnet.administratorKey,
+      "--state",
+      join(net.directory, "state"),
+    ];
+    await net.must(
+      "epoch",
+      "refound",
+      anew.request,
+      ...by,
+      "--out",
+      join(net.directory, "document"),
+      "--from",
+      reader.http,
+    );
+    await inEpoch([anew.host], 1);
+    await net.must("member", "rotate-keys", ...by, "--from", anew.host.http);
+    await inEpoch([anew.host], 2);
+    await old.start();
+    await until(
+      async () => /was alive/.test((await old.tryStatus())?.note ?? ""),
+      90_000,
+      "the old writer stops",
+    );
+    assert.equal((await anew.host.status()).isSigning, true);
+  },
+);

@@ -7,7 +7,7 @@ import {
   type Result,
 } from "../../../core/base/index.ts";
 import { bytes, encode, fields, read, type Shape, text } from "../../../core/codec/index.ts";
-import { epochOf, type Network } from "../../../core/committee/index.ts";
+import { epochOf, lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { encodeBase, isAliveAfter, readRefounding, verifyHop } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
@@ -28,7 +28,7 @@ import type { Log } from "../telemetry/index.ts";
 import { refoundingFault } from "./hops.ts";
 
 /** Interval at which hosts of a refounded network poll the committee that was declared lost, milliseconds. */
-const pollEveryMs = 10_000;
+const pollEveryMs = { firstEpoch: 10_000, later: 30_000 };
 
 /** A refounding, and a checkpoint that contradicts it. */
 const contestShape: Shape<readonly [Uint8Array, string]> = (value, what) => {
@@ -64,12 +64,15 @@ export class RefoundingService implements Service {
 
   start(signal: AbortSignal): void {
     const { network, store, writer, fatal } = this.#deps;
-    const document = network.parent?.at.refounded?.document;
-    if (document === undefined || isContestDecided(store.state, document)) return;
     // A host that stopped because of a contest keeps polling, to inform hosts that return later.
     if (writer === undefined && readContest(store.state) === undefined) return;
-    const poll = (): Promise<void> => this.#pollLostCommittee(signal).catch(fatal);
-    void poll().then(() => every(pollEveryMs, signal, poll));
+    for (const refounded of lineageOf(network)) {
+      const document = refounded.parent?.at.refounded?.document;
+      if (document === undefined || isContestDecided(store.state, document)) continue;
+      const poll = (): Promise<void> => this.#pollLostCommittee(refounded, signal).catch(fatal);
+      const everyMs = refounded === network ? pollEveryMs.firstEpoch : pollEveryMs.later;
+      void poll().then(() => every(everyMs, signal, poll));
+    }
   }
 
   /**
@@ -153,11 +156,11 @@ export class RefoundingService implements Service {
   /**
    * Requests a later checkpoint from the members of the committee that was declared lost. If one has it, neither side
    * can be the network, and all of them are sent the proof: those that are behind could not detect the conflict
-   * themselves.
+   * themselves. After its first epoch, the new side continues: old keys must not be able to stop it forever.
    */
-  async #pollLostCommittee(signal: AbortSignal): Promise<void> {
-    const { network, verifier, store } = this.#deps;
-    const lostNetwork = network.parent?.network;
+  async #pollLostCommittee(refounded: Network, signal: AbortSignal): Promise<void> {
+    const { network, verifier, store, log } = this.#deps;
+    const lostNetwork = refounded.parent?.network;
     const [document] =
       lostNetwork === undefined ? [] : readHops(store.state, lostNetwork, lostNetwork.epoch);
     const currentUrls = new Set(network.writers.map(({ http }) => http));
@@ -168,12 +171,18 @@ export class RefoundingService implements Service {
     const notes = await Promise.all(
       lostUrls.map((http) => call(http, checkpointEndpoint, {}, options).catch(() => "")),
     );
-    const note = notes.find((candidate) => isAliveAfter(network, candidate, verifier));
+    const note = notes.find((candidate) => isAliveAfter(refounded, candidate, verifier));
     if (signal.aborted || note === undefined || document === undefined) return;
     const body = Buffer.from(encode([document, note]));
     const requests = lostUrls.map((http) => call(http, contestEndpoint, {}, { body, ...options }));
     await Promise.allSettled(requests);
-    if (!signal.aborted) this.#contest(network, note);
+    if (signal.aborted) return;
+    if (refounded === network) this.#contest(network, note);
+    else
+      log.warn(
+        { writers: lostUrls },
+        "writers that were declared lost are running; remove their data",
+      );
   }
 
   /**
@@ -203,5 +212,5 @@ export class RefoundingService implements Service {
 /** The explanation for the operator of a contested network. */
 export function contestMessage(signers: readonly PublicKey[]): string {
   const names = signers.map((key) => key.slice(0, 16)).join(", ");
-  return `this network was refounded while its committee was alive, by the administrators ${names}: both sides have stopped ordering; agree on one, remove the data directories of the other, then run: smalti epoch resume`;
+  return `this network was refounded while its committee was alive, by the administrators ${names}: this side has stopped ordering; agree on one side, remove the data directories of the other, then run: smalti epoch resume`;
 }
