@@ -52,7 +52,11 @@ test("a publisher applies few deltas at once", async () => {
 });
 
 test("a delta is refused unread if each of its bytes costs a chunk", async () => {
-  const blobs = { size: () => 2 ** 20, putLarge: async () => true };
+  const blobs = {
+    size: () => 2 ** 20,
+    putLarge: async () => true,
+    removePartial: async () => undefined,
+  };
   const put = (first: number) => {
     const copies = Array.from({ length: 1000 }, (_, at) => ({
       at,
@@ -64,4 +68,11 @@ test("a delta is refused unread if each of its bytes costs a chunk", async () =>
   };
   assert.equal(await put(0), true);
   await assert.rejects(put(limits.blobChunkBytes - 1), /too scattered/);
+});
+
+test("an unfinished delta leaves no copy of its base", async (t) => {
+  const blobs = { size: () => 100, putLarge: async () => false, removePartial: t.mock.fn() };
+  const blob = { size: 101, offset: 0, splice: { prefix: 100, suffix: 0 } };
+  assert.equal(await putSpliced(blobs as never, blob as never, Readable.from([])), false);
+  assert.equal(blobs.removePartial.mock.callCount(), 1);
 });

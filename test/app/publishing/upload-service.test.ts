@@ -187,4 +187,7 @@ test("a change list is checked and stored once, however often it is sent or its 
   await Promise.all(Array.from({ length: 50 }, send));
   await send();
   assert.equal(stores, 1);
+  assert.equal(service.reserves(changes.digest), true);
+  writer.hasOutcome = () => true;
+  assert.equal(service.reserves(changes.digest), false, "a finished update reserves nothing");
 });

@@ -199,6 +199,38 @@ test("an upload fails if the writer keeps asking for the same content", async ()
   }
 });
 
+test("an upload starts again, once, if the partial file that it resumed was wrong", async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), "smalti-upload-"));
+  t.after(() => rm(directory, { recursive: true }));
+  const [file, bytes] = [join(directory, "file"), Buffer.alloc(200_000)];
+  await writeFile(file, bytes);
+  const digest = sha256(bytes);
+  const sentKb: number[] = [];
+  const writer = await serveFor(t, async (request, response) => {
+    const kb = Math.floor(Buffer.concat(await request.toArray()).length / 1000);
+    const open = {
+      id: update.id,
+      state: "open",
+      missing: "AQ==",
+      partial: [{ digest, bytes: 50_000 }],
+    };
+    if (kb > 0) sentKb.push(kb);
+    response
+      .writeHead(kb > 0 ? 400 : 200)
+      .end(JSON.stringify(kb > 0 ? { code: "BLOB_CORRUPT" } : open));
+  });
+  const upload = new Upload({
+    update,
+    changes: new Uint8Array(7),
+    files: new Map([[digest, file]]),
+    bases: new Map(),
+    sizes: new Map([[digest, bytes.length]]),
+    progress: new UploadProgress(undefined),
+  });
+  await assert.rejects(upload.sendTo(writer, new AbortController()), { code: "BLOB_CORRUPT" });
+  assert.deepEqual(sentKb, [150, 200]);
+});
+
 describe("a refusal of a publisher", () => {
   const send = (writers: readonly string[]) =>
     resubmit({ trust, writers, update, changes: Buffer.from("changes"), files: new Map() });

@@ -69,7 +69,7 @@ export class Upload {
   async #stream(target: Target): Promise<boolean> {
     const state = await this.#open(target);
     if (state === undefined) return false;
-    if (state.state === "open") await this.#sendMissing(target, state);
+    if (state.state === "open") await this.#resumeOrRestart(target, state);
     else if (state.state !== "ordered") throw stillMissing(target);
     return true;
   }
@@ -99,6 +99,18 @@ export class Upload {
     if (state !== undefined && unasked.length > 0)
       progress.expect(target.writer, bytesOf(unasked))(bytesOf(unasked));
     return state;
+  }
+
+  /** Whoever has the record can leave wrong bytes in a partial file. The second attempt trusts none. */
+  async #resumeOrRestart(target: Target, state: OpenState): Promise<void> {
+    try {
+      await this.#sendMissing(target, state);
+    } catch (error) {
+      if (state.partial.length === 0 || !hasCode(error, "BLOB_CORRUPT")) throw error;
+      const now = await this.#request(target, this.#head());
+      if (now?.state !== "open") throw error;
+      await this.#sendMissing(target, { ...now, partial: [] });
+    }
   }
 
   /** Streams what the writer lacks, and resumes after an interruption for as long as that makes progress. */

@@ -53,5 +53,9 @@ export async function putSpliced(
     end - start < limits.blobChunkBytes
       ? readShort(start, end)
       : blobs.lend(splice.digest, { start, end });
-  return isStored ?? blobs.putLarge(blob, fillExtents(extents, middle, copy));
+  if (isStored !== undefined) return isStored;
+  // A partial file would hold bytes of the base under another name, where no erasure finds them.
+  return blobs
+    .putLarge(blob, fillExtents(extents, middle, copy))
+    .finally(() => blobs.removePartial(blob));
 }

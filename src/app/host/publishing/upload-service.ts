@@ -398,10 +398,12 @@ export class UploadService {
   reserves(digest: Digest): boolean {
     this.#forgetOrdered();
     if (this.#blobs.space.hasRefused) closeIdleUploads(this.#open);
-    for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
-      if (blobs !== undefined && (update.record.changes.digest === digest || blobs.has(digest)))
-        return true;
-    return false;
+    return [...this.#open.values(), ...this.#submitted.values()].some(
+      ({ update, blobs }) =>
+        blobs !== undefined &&
+        (update.record.changes.digest === digest || blobs.has(digest)) &&
+        !this.#writer.hasOutcome(update.id),
+    );
   }
 
   async submitPolicy(wire: Uint8Array): Promise<Result<{ readonly id: Digest }>> {
