@@ -54,8 +54,10 @@ export async function putSpliced(
       ? readShort(start, end)
       : blobs.lend(splice.digest, { start, end });
   if (isStored !== undefined) return isStored;
-  // A partial file would hold bytes of the base under another name, where no erasure finds them.
-  return blobs
-    .putLarge(blob, fillExtents(extents, middle, copy))
-    .finally(() => blobs.removePartial(blob));
+  try {
+    return await blobs.putLarge(blob, fillExtents(extents, middle, copy));
+  } finally {
+    // A partial file would hold bytes of the base under another name, where no erasure finds them.
+    await blobs.removePartial(blob);
+  }
 }
