@@ -21,13 +21,13 @@ export const gateMutants = [
       ...["app/host/retention/live-set.js", "if (isNeeded ||", "if (true ||"],
       ...[
         "app/host/publishing/upload-service.js",
-        "if (blobs !== undefined && (update",
-        "if ((update",
+        "=> blobs !== undefined &&",
+        "=>",
       ],
       ...[
         "app/host/publishing/upload-service.js",
-        "|| blobs.has(digest)))",
-        "|| blobs?.has(digest)))",
+        "|| blobs.has(digest))",
+        "|| blobs?.has(digest))",
       ],
       ...[
         "app/host/publishing/upload-service.js",

@@ -23,18 +23,27 @@ export class BlockSynchroniser<Name> {
   #broadcastRequests = 0;
   /** Peer → how many broadcast requests it has responded to, or that a lost link has voided. Bound: one counter per writer. */
   readonly #broadcastResponses = new Map<Author, number>();
-  readonly windows: RequestWindows = new RequestWindows({ size: 3, timeoutMs: 2000 });
+  readonly windows: RequestWindows;
   #isDirty = false;
 
-  /** `keyOf` returns a unique key for a name, and `graceMs` the time until a missing record is requested. */
+  /**
+   * `keyOf` returns a unique key for a name, and `graceMs` the time until a missing record is requested. With a
+   * `windowSize`, every response must reach {@link settleRequest}, and every lost link {@link forget}.
+   */
   constructor(
     random: Prng,
     keyOf: (name: Name) => string,
     {
       graceMs = () => 0,
       retryMs = { first: 400, longest: 30_000 },
-    }: { readonly graceMs?: (name: Name) => number; readonly retryMs?: RetryMs } = {},
+      windowSize = Infinity,
+    }: {
+      readonly graceMs?: (name: Name) => number;
+      readonly retryMs?: RetryMs;
+      readonly windowSize?: number;
+    } = {},
   ) {
+    this.windows = new RequestWindows({ size: windowSize, timeoutMs: 2000 });
     this.#fetcher = new Fetcher(random, retryMs, (peer) => this.windows.stateOf(peer));
     this.#keyOf = keyOf;
     this.#graceMs = graceMs;

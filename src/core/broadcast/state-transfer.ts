@@ -9,12 +9,15 @@ interface CatchUpPolicy {
   readonly responseTimeoutMs: number;
   /** Whether an honest peer may claim batches that it cannot send yet. Then no request counts as useless. */
   readonly isForgiving: boolean;
+  /** Most unanswered requests to a peer. An algorithm that sets it must pass every response to `settleRequest`. */
+  readonly windowSize?: number;
 }
 
 const defaultPolicy: CatchUpPolicy = {
   timeoutMs: 500,
   responseTimeoutMs: 3000,
   isForgiving: false,
+  windowSize: 1,
 };
 /** Lag, in batches, up to which live messages are expected to close the gap. */
 const smallLagBatches = 30;
@@ -60,7 +63,10 @@ export class StateTransfer {
 
   constructor(random: Prng, policy: CatchUpPolicy = defaultPolicy) {
     this.#policy = policy;
-    this.#windows = new RequestWindows({ size: 1, timeoutMs: policy.responseTimeoutMs });
+    this.#windows = new RequestWindows({
+      size: policy.windowSize ?? Infinity,
+      timeoutMs: policy.responseTimeoutMs,
+    });
     this.#random = random;
   }
 

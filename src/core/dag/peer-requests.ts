@@ -32,6 +32,7 @@ export class PeerRequests {
   constructor(random: Prng, f: number, inTransitMs: OnItsWay = () => 0) {
     this.#f = f;
     this.synchroniser = new BlockSynchroniser(random, refKey, {
+      windowSize: 3,
       graceMs: (ref) =>
         Math.max(
           inTransitMs(ref.author),

@@ -16,7 +16,7 @@ test("a peer that owes responses gets ever fewer requests, but is never given up
     seconds.filter((s) => transfer.next(lag, 1000 * s) !== undefined),
     [0, 3, 9, 21, 45],
   );
-  const blocks = new BlockSynchroniser<number>(new Prng(1), String);
+  const blocks = new BlockSynchroniser<number>(new Prng(1), String, { windowSize: 3 });
   const isRequested = (s: number) => blocks.requests([s], peers(1), 1000 * s).length > 0;
   assert.deepEqual(seconds.filter(isRequested), [0, 1, 2, 4, 8, 16, 32]);
   blocks.settleRequest(Author(1));
@@ -24,7 +24,7 @@ test("a peer that owes responses gets ever fewer requests, but is never given up
 });
 
 test("a block waits for the full window of the only peer that it has not tried", () => {
-  const blocks = new BlockSynchroniser<string>(new Prng(1), String);
+  const blocks = new BlockSynchroniser<string>(new Prng(1), String, { windowSize: 3 });
   for (const invented of "abc") blocks.requests([invented], peers(1), 0);
   const askedAt = (ms: number) =>
     blocks.requests(["real"], peers(1, 2), ms).map(({ peer }) => peer);
@@ -62,4 +62,20 @@ test("a writer requests no copies while more than f peers respond slowly", () =>
   };
   assert.deepEqual(requestsAfter([1]), ["fetch,sync", "fetch,sync"]);
   assert.deepEqual(requestsAfter([1, 2]), ["", "fetch,sync"]);
+});
+
+test("an algorithm that settles no requests, as PBFT, has no window", () => {
+  const transfer = new StateTransfer(new Prng(1), {
+    timeoutMs: 0,
+    responseTimeoutMs: 500,
+    isForgiving: true,
+  });
+  const blocks = new BlockSynchroniser<number>(new Prng(1), String);
+  for (const s of seconds) {
+    assert.equal(
+      transfer.next({ lastIndex: s, endorsedIndex: 1000, reachable: peers(1) }, 1000 * s),
+      1,
+    );
+    assert.equal(blocks.requests([s], peers(1), 1000 * s).length, 1);
+  }
 });
