@@ -277,7 +277,11 @@ const long = [
   /\/(copies|directory-model|failpoints|gc|lost-state|state-transfer)\.test\.js$/,
   // They are slow, and test experimental or rarely changed parts.
   /\/(bench|console|genesis-agree|refound-together|s3|split)\.test\.js$/,
+  /\/(archive|deb|incremental|manage|neighbours|refounding|returning-registers)\.test\.js$/,
+  // They are slow, and test diagnoses and the manual.
+  /\/(health|mistakes|next-steps|one-to-four|operator-guides|why)\.test\.js$/,
 ];
+const inScope = (file) => what === "long" || !long.some((one) => one.test(file));
 /** Tests that kill hosts, fill or damage their disks, or depend on timing. They do not run among many others. */
 const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.test\.js$/;
 
@@ -366,7 +370,7 @@ const computed = meanwhile(
 const tools = "dist/test/clients/tools.test.js";
 const packaged = [
   "the package, installed",
-  [...testFiles("test/package"), tools],
+  [...testFiles("test/package").filter(inScope), tools],
   { program: process.execPath },
 ];
 const units = "unit tests, properties, figures";
@@ -385,13 +389,11 @@ if (what === "all") {
 else await suite(units, included(small));
 if (what === "long") await suite("simulated worlds", simulated, { flags: [] });
 if (!isQuick) {
-  const system = testFiles("test/system").filter(
-    (file) => what === "long" || !long.some((one) => one.test(file)),
-  );
+  const system = testFiles("test/system").filter(inScope);
   await suite(
     "real processes, sockets and disks; real, unmodified clients",
     [
-      ...testFiles("test/clients").filter((file) => file !== tools),
+      ...testFiles("test/clients").filter((file) => file !== tools && inScope(file)),
       ...testFiles("test/walk").filter(
         (file) => file !== failureLoop && (what === "long" || file !== walks),
       ),

@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { draws, isLong, isQuick, thrifty } from "../support/scope.ts";
+import { draws, isLong, isQuick, thrifty, unlessAll } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/failure-loop.js", import.meta.url));
 
@@ -22,13 +22,17 @@ for (const [scenario, title, isSampled] of [
   ["toDisk", "a migration from a bucket", false],
 ] as const)
   if (isSampled || !isQuick)
-    test(`a host keeps every byte if a file operation fails during ${title}`, async () => {
-      for (const offset of offsets)
-        await promisify(execFile)(process.execPath, [
-          ...thrifty,
-          main,
-          scenario,
-          String(stride),
-          String(offset),
-        ]);
-    });
+    test(
+      `a host keeps every byte if a file operation fails during ${title}`,
+      isSampled ? unlessAll : {},
+      async () => {
+        for (const offset of offsets)
+          await promisify(execFile)(process.execPath, [
+            ...thrifty,
+            main,
+            scenario,
+            String(stride),
+            String(offset),
+          ]);
+      },
+    );
