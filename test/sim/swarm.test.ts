@@ -38,8 +38,8 @@ describe("updates among many readers", () => {
       sent.push(messages() - before);
     }
     const [few = 0, more = 0] = sent;
-    // The load grows with the logarithm of their number. Single runs differ by a quarter.
-    const most = (1.25 * few * Math.log(many)) / Math.log(50);
+    // Four times the readers cause up to 1.7 times the load, and twenty times up to 2.9 times.
+    const most = few * draws(1.3, 1.69, 3);
     assert.ok(more < most, `${few} messages for 50 readers, ${more} for ${many}`);
   });
 

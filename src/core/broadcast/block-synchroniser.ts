@@ -75,6 +75,7 @@ export class BlockSynchroniser<Name> {
     missing: readonly Name[],
     reachable: ReadonlySet<Author>,
     nowMs: number,
+    claimantsOf: (name: Name) => Iterable<Author> = () => [],
   ): readonly { readonly peer: Author; readonly names: readonly Name[] }[] {
     this.#isDirty = false;
     this.windows.advance(nowMs);
@@ -90,6 +91,7 @@ export class BlockSynchroniser<Name> {
       key,
       rank,
       hint: this.#referrers.get(key),
+      claimants: () => claimantsOf(name),
       graceMs: () => this.#graceMs(name),
     }));
     const requests = this.#fetcher.requests(items, reachable, nowMs);

@@ -7,6 +7,8 @@ export interface MissingItem {
   readonly rank: number;
   /** The peer that referenced it, and so must have it. */
   readonly hint: Author | undefined;
+  /** Returns all peers that claim to have it. */
+  readonly claimants?: () => Iterable<Author>;
   /** Returns the time until it is first requested, milliseconds. */
   readonly graceMs?: () => number;
 }
@@ -20,12 +22,15 @@ export interface FetchRequest {
 interface Attempt {
   /** Peers that were tried in the current pass. */
   readonly tried: Set<Author>;
+  /** Peers whose claim has ended a backoff. */
+  readonly believed: Set<Author>;
   nextAtMs: number;
   attempts: number;
 }
 
 const newAttempt = (graceMs: number, nowMs: number): Attempt => ({
   tried: new Set(),
+  believed: new Set(),
   nextAtMs: graceMs === 0 ? 0 : nowMs + graceMs,
   attempts: 0,
 });
@@ -69,8 +74,9 @@ export class Fetcher {
     for (const item of missing.toSorted((a, b) => a.rank - b.rank)) {
       const attempt = this.#attempts.get(item.key) ?? newAttempt(item.graceMs?.() ?? 0, nowMs);
       this.#attempts.set(item.key, attempt);
+      const hint = this.#endBackoff(item, attempt, reachable) ?? item.hint;
       if (attempt.nextAtMs > nowMs) continue;
-      const peer = this.#choose(item, attempt, reachable);
+      const peer = this.#choose(hint, attempt, reachable);
       if (peer === undefined) continue;
       assert(
         reachable.has(peer) && !attempt.tried.has(peer),
@@ -95,6 +101,26 @@ export class Fetcher {
     return next;
   }
 
+  /**
+   * Starts again, once for each claimant, and returns it. A faulty peer can name an item long before it releases it, and
+   * that backoff must not apply once an honest peer has the item.
+   */
+  #endBackoff(
+    item: MissingItem,
+    attempt: Attempt,
+    reachable: ReadonlySet<Author>,
+  ): Author | undefined {
+    if (attempt.attempts <= reachable.size) return undefined;
+    const claimant = [...(item.claimants?.() ?? [])].find(
+      (peer) => reachable.has(peer) && !attempt.believed.has(peer),
+    );
+    if (claimant === undefined) return undefined;
+    attempt.believed.add(claimant);
+    attempt.tried.clear();
+    [attempt.attempts, attempt.nextAtMs] = [0, 0];
+    return claimant;
+  }
+
   #forgetArrived(missing: readonly MissingItem[]): void {
     const keys = new Set(missing.map((item) => item.key));
     for (const key of this.#attempts.keys()) if (!keys.has(key)) this.#attempts.delete(key);
@@ -102,7 +128,7 @@ export class Fetcher {
 
   /** A pass waits for a full window, so that requests for invented items cannot keep an item from its only holder. */
   #choose(
-    { hint }: MissingItem,
+    hint: Author | undefined,
     { tried }: Attempt,
     reachable: ReadonlySet<Author>,
   ): Author | undefined {

@@ -1,4 +1,4 @@
-import { assert, limits } from "../base/index.ts";
+import { type Author, assert, limits } from "../base/index.ts";
 import { type Ref, refKey, type VerifiedBlock } from "./block.ts";
 import type { CommitVotes } from "./commit-votes.ts";
 import type { DropCode } from "./effects.ts";
@@ -102,6 +102,11 @@ export class Admission {
   missing(): Ref[] {
     const { suspended, tips } = this.#deps;
     return [...suspended.missing(), ...tips.all.filter((ref) => this.#isTipWanted(ref))];
+  }
+
+  /** The writers that reference or advertise a missing block. */
+  claimantsOf(ref: Ref): Author[] {
+    return this.#deps.suspended.claimantsOf(ref);
   }
 
   /** Whether this host fetches `ref`. */

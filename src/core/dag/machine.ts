@@ -272,8 +272,8 @@ export class DagMachine {
       const missing = block.header.parents.filter((parent) => this.admission.isMissing(parent));
       if (missing.length > 0) {
         const newlyMissing = this.#suspended.suspend(block, missing);
-        if (newlyMissing.length > 0)
-          this.#effects.push({ type: "missing", refs: newlyMissing, from });
+        // Also without new ones: another writer may now claim a block that is missing already.
+        this.#effects.push({ type: "missing", refs: newlyMissing, from });
         continue;
       }
       this.#add(block, monotonicMs);

@@ -92,7 +92,9 @@ export class PeerRequests {
     if (!this.synchroniser.isDue(monotonicMs)) return [];
     this.#pushGrace.advance(monotonicMs);
     return this.synchroniser
-      .requests(dag.admission.missing(), reachable, monotonicMs)
+      .requests(dag.admission.missing(), reachable, monotonicMs, (ref) =>
+        dag.admission.claimantsOf(ref),
+      )
       .map(({ peer, names }) => ({ peer, message: { type: "fetch", refs: names } }));
   }
 

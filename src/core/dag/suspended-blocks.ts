@@ -210,6 +210,16 @@ export class SuspendedBlocks {
     return this.#blocks.has(key) ? newlyMissing : [];
   }
 
+  /** The writers that have a missing block, unless they are faulty. */
+  claimantsOf(ref: Ref): Author[] {
+    const key = refKey(ref);
+    const children = [...(this.#dependants.get(key)?.keys ?? [])];
+    return [
+      ...this.#causesOf(key),
+      ...children.flatMap((child) => this.#blocks.get(child)?.block.ref.author ?? []),
+    ];
+  }
+
   /** Writers to charge for a block: those that advertise it, and those charged for its suspended children. */
   #causesOf(key: string): Set<Author> {
     const causes = new Set<Author>(this.#inventories.advertisers(key));

@@ -79,3 +79,13 @@ test("an algorithm that settles no requests, as PBFT, has no window", () => {
     assert.equal(blocks.requests([s], peers(1), 1000 * s).length, 1);
   }
 });
+
+test("a block that a faulty writer named long ago is requested at once from an honest one that names it", () => {
+  const blocks = new BlockSynchroniser<string>(new Prng(1), String);
+  const askedAt = (s: number, ...claimants: number[]) =>
+    blocks
+      .requests(["held"], peers(1, 2, 3), 1000 * s, () => peers(...claimants))
+      .map(({ peer }) => peer);
+  assert.ok(seconds.flatMap((s) => askedAt(s, 1)).length < 25);
+  assert.deepEqual([askedAt(59, 1), askedAt(59, 1, 2), askedAt(59, 1, 2)], [[], [2], []]);
+});

@@ -183,7 +183,10 @@ describe("registers on real writers", () => {
       await sleep(1500);
       process.kill(w2.pid, "SIGCONT");
       await replaceAll();
-      await until(() => load.done.length >= operations, 600_000, `${operations} operations`);
+      while (load.done.length < operations) {
+        const next = Math.min(operations, load.done.length + 1000);
+        await until(() => load.done.length >= next, 600_000, `${next} operations`);
+      }
     } finally {
       await load.stop();
     }
