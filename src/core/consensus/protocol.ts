@@ -128,6 +128,8 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
 
   /** `certificate`: undefined where the last batch needs none (see {@link verifyRange}). Error codes: unreadable records. */
   rangeOf(batches: readonly LoggedBatch[], certificate: Uint8Array | undefined): Result<Range>;
+  /** Returns the newest certificate above `after` that the batches following it contain, if their records have any. */
+  certificateIn?(batches: readonly LoggedBatch[], after: number): Certificate | undefined;
   rangeValue(range: Range): Value;
   readonly rangeShape: Shape<Range>;
   /** The data that explains the order of the batches, without their payload. Absent if the algorithm has none. */

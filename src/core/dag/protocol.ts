@@ -15,7 +15,7 @@ import type {
   Segment,
 } from "../consensus/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import type { DagConfig } from "./block.ts";
+import { blockFromWire, type DagConfig } from "./block.ts";
 import { DagCertificate, readCertificate } from "./certificate.ts";
 import { commitShape, genesisCommitDigest } from "./commit.ts";
 import { commitHeadersValue } from "./commit-headers.ts";
@@ -27,6 +27,7 @@ import {
   type RangeCommit,
   verifyCommitRange,
 } from "./commit-range.ts";
+import { CommitVotes } from "./commit-votes.ts";
 import { createDagAlgorithm } from "./configure.ts";
 import { encodeDagMessage } from "./messages.ts";
 import { type DagMisbehaviour, dagMisbehaviours, judgeDag } from "./misbehaviour.ts";
@@ -108,6 +109,17 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
     if (certificate === undefined) return ok({ commits, voters: [] });
     const endorsed = readCertificate(certificate);
     return endorsed.ok ? ok({ commits, voters: endorsed.value.voters }) : endorsed;
+  }
+
+  certificateIn(batches: readonly LoggedBatch[], after: number): DagCertificate | undefined {
+    const { n, f } = this.config.rule;
+    const votes = new CommitVotes(n, f + 1);
+    votes.startAt(after);
+    for (const wire of batches.flatMap(({ parts = [] }) => parts)) {
+      const block = blockFromWire(wire);
+      if (block.ok) votes.observe(block.value);
+    }
+    return votes.certified && new DagCertificate(votes.certified);
   }
 
   rangeValue(range: CommitRange): Value {

@@ -148,7 +148,20 @@ export class BatchArchive {
     }
     const empty = protocol.rangeOf([], undefined);
     assert(empty.ok, "an empty range reads nothing");
-    return empty.value;
+    return (await this.#selfCertifiedRange(after)) ?? empty.value;
+  }
+
+  /** A rebuilt state has no certificates. This takes one from the batches, for a follower that is far behind. */
+  async #selfCertifiedRange(after: number): Promise<BatchRange | undefined> {
+    const { last, protocol } = this.#spanAt(after + 1);
+    const until = after + batchesPerResponseMax;
+    if (protocol.certificateIn === undefined || until > last || !this.has(until)) return undefined;
+    const batches = (await this.#readChain(after, until)) ?? [];
+    const certificate = protocol.certificateIn(batches, after);
+    const range =
+      certificate &&
+      protocol.rangeOf(batches.slice(0, certificate.index - after), certificate.bytes);
+    return range?.ok ? range.value : undefined;
   }
 
   /**
