@@ -19,11 +19,7 @@ export const gateMutants = [
     put: "this.#mark(digest);\n        const list = await this.#deps.fetcher.lists.decode(digest);",
     also: [
       ...["app/host/retention/live-set.js", "if (isNeeded ||", "if (true ||"],
-      ...[
-        "app/host/publishing/upload-service.js",
-        "=> blobs !== undefined &&",
-        "=>",
-      ],
+      ...["app/host/publishing/upload-service.js", "=> blobs !== undefined &&", "=>"],
       ...[
         "app/host/publishing/upload-service.js",
         "|| blobs.has(digest))",

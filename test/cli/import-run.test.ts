@@ -13,12 +13,16 @@ import { collectChanges } from "../../src/app/client/changes/local-changes.ts";
 import { fetchAndPublish, type ImportRun } from "../../src/app/client/import-run/import-run.ts";
 import { scanDirectory } from "../../src/app/client/local/index.ts";
 import { rootOfLeaves } from "../../src/app/client/local/local-root.ts";
+import { fetchBaseHead } from "../../src/app/client/update/base-state.ts";
+import { MirrorClient } from "../../src/app/client/verify/index.ts";
 import { openSource, type Source } from "../../src/app/shared/import/index.ts";
 import { type Digest, limits } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import { type Leaf, loadNode } from "../../src/core/mirror/index.ts";
 import { endsWithUs } from "../support/children.ts";
+import { serveFor } from "../support/http/local-server.ts";
 import { Upstream } from "../support/http/upstream.ts";
+import { castOf } from "../support/mirror/evidence-cast.ts";
 import { needTools } from "../support/tools.ts";
 
 type RunOptions = Partial<Pick<ImportRun, "isDryRun" | "isKeeping">> & {
@@ -37,8 +41,13 @@ class Mirror {
   readonly staging: string;
   readonly tree = new Map<string, { readonly leaf: Leaf }>();
   readonly #nodes = new Map<Digest, Uint8Array>();
+  /** It reports a new network, which has no signing rules. */
+  readonly #writer: Promise<string>;
 
   constructor(t: TestContext) {
+    this.#writer = serveFor(t, ({ url }, response) =>
+      response.writeHead(url === "/.smalti/status.json" ? 200 : 404).end('{"height":0}'),
+    );
     this.base = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), "smalti-run-")));
     t.after(() => fs.rmSync(this.base, { recursive: true }));
     fs.chmodSync(this.base, 0o755);
@@ -81,7 +90,7 @@ class Mirror {
       publish: async (directory, importer) => {
         const changes = await collectChanges(
           (...rest) => compareDirectory({ name: directory, path: "" }, ...rest),
-          this.#remote(options),
+          this.#remote(options, await this.#writer),
           {
             cacheDirectory: join(this.base, "cache"),
             importer,
@@ -101,11 +110,9 @@ class Mirror {
     return { ...result, fetched: result.fetched.sort() };
   }
 
-  #remote({ brokenServer }: RunOptions): Parameters<typeof collectChanges>[1] {
+  #remote({ brokenServer }: RunOptions, writer: string): Parameters<typeof collectChanges>[1] {
     const root = rootOfLeaves(this.tree, this.#nodes);
     const client = {
-      servers: [brokenServer],
-      lies: [],
       rootOf: async (head: unknown) => head && root,
       trim: () => undefined,
       fetchNodes: async () => (digest: Digest) => loadNode(digest, (one) => this.#nodes.get(one)),
@@ -113,11 +120,14 @@ class Mirror {
     return {
       client,
       tree: "t",
-      writers: () => [],
+      writers: () => [writer],
       warn: () => undefined,
       startReading: () => ({ update: () => undefined, stop: () => undefined }),
-      trust: { network: { writers: [] } },
-      head: Promise.resolve(brokenServer === undefined ? {} : undefined),
+      trust: { network: { writers: [], faults: { f: 0 } } },
+      head:
+        brokenServer === undefined
+          ? Promise.resolve({})
+          : fetchBaseHead(new MirrorClient({ trust: castOf(), servers: [brokenServer] }), "t"),
     } as never;
   }
 

@@ -1,4 +1,13 @@
-import { assert, fail, fromHex, limits, ok, type PublicKey, type Result } from "../base/index.ts";
+import {
+  assert,
+  fail,
+  fromHex,
+  hasRule,
+  limits,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../base/index.ts";
 import {
   encode,
   fields,
@@ -237,7 +246,9 @@ export function resizeCommittee(
   const configured = algorithm?.configure(consensus.parameters, faults);
   if (configured === undefined || !configured.ok)
     return fail("GENESIS_CONSENSUS", "this release does not support the current algorithm");
-  const resizedBudget = configured.value.resize(n, { protocol });
+  const resizedBudget = configured.value.resize(n, {
+    mustStayLive: hasRule("liveResize", { protocol }),
+  });
   if (!resizedBudget.ok) return resizedBudget;
   const { algorithm: name } = consensus;
   const { budget, parameters } = resizedBudget.value;

@@ -1,4 +1,4 @@
-import type { Author, Digest, PublicKey, Result, RuleContext } from "../base/index.ts";
+import type { Author, Digest, PublicKey, Result } from "../base/index.ts";
 import type { Shape, Value } from "../codec/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import type { AcceptedBatch, BatchPoint, Segment } from "./batch.ts";
@@ -42,10 +42,11 @@ export interface Configured {
   readonly parameters: unknown;
   /**
    * Fits the parameters to `n` writers and the largest f that they tolerate. Error codes: as {@link Algorithm.configure}.
+   * With `mustStayLive`, the budget has no crash faults that could stop the order.
    */
   resize(
     n: number,
-    rules: Pick<RuleContext, "protocol">,
+    options?: { readonly mustStayLive: boolean },
   ): Result<{ readonly budget: FaultBudget; readonly parameters: unknown }>;
   /** The part of the configuration that a network's identity covers. */
   readonly identity: readonly Value[];

@@ -1,5 +1,4 @@
-import type { RuleContext } from "../base/index.ts";
-import { assert, fail, hasRule, limits, ok, type Result } from "../base/index.ts";
+import { assert, fail, limits, ok, type Result } from "../base/index.ts";
 import type { Value } from "../codec/index.ts";
 import {
   type Algorithm,
@@ -135,9 +134,12 @@ class ConfiguredDag implements Configured {
     return { rule: rule.name, leadersPerRound };
   }
 
-  resize(n: number, rules: Pick<RuleContext, "protocol">): ReturnType<Configured["resize"]> {
+  resize(
+    n: number,
+    options?: { readonly mustStayLive: boolean },
+  ): ReturnType<Configured["resize"]> {
     const { name } = this.setting.rule;
-    const budget = (hasRule("liveResize", rules) ? liveBudgetFor : budgetFor)(this.setting.rule, n);
+    const budget = (options?.mustStayLive ? liveBudgetFor : budgetFor)(this.setting.rule, n);
     const rule = commitRule(name, budget);
     if (!rule.ok) return rule;
     return ok({ budget, parameters: { rule: name, leadersPerRound: defaultLeaders(n) } });

@@ -98,6 +98,7 @@ describe("commands that query lying servers", () => {
     return { id, publisher, tree, changes, ...signed };
   };
   const serveUpdate = (row: object, { digest }: SignedUpdate["record"]["changes"], of: string) => {
+    liar.answers.set("/.smalti/status.json", { height: 0 });
     liar.answers.set("/.smalti/v1/pending", { pending: [row] });
     liar.answers.set(`/.smalti/blob/sha256/${digest}`, listOf(of));
     liar.answers.set("/.smalti/v1/approvals", {});
