@@ -16,7 +16,6 @@ import {
   commitRule,
   defaultLeaders,
   defaultRule,
-  liveBudgetFor,
   type RuleName,
   splitGroupRule,
 } from "./commit-rule.ts";
@@ -31,12 +30,16 @@ export interface DagParameters {
   readonly leadersPerRound: number;
 }
 
-type MakeProtocol = (configured: Configured, config: DagConfig) => Protocol;
+/** What only hosts need, so that verifiers can leave it out. */
+type HostParts = readonly [
+  makeProtocol: (configured: Configured, config: DagConfig) => Protocol,
+  liveBudgetFor: typeof budgetFor,
+];
 
 /** Builds the DAG algorithm from the kinds of misbehaviour that it can judge and the constructor of its protocol. */
 export function createDagAlgorithm(
   misbehaviours: readonly MisbehaviourKind[],
-  makeProtocol: MakeProtocol,
+  ...parts: HostParts
 ): Algorithm {
   assert(
     new Set(misbehaviours.map(({ code }) => code)).size === misbehaviours.length,
@@ -56,13 +59,13 @@ export function createDagAlgorithm(
           "GENESIS_LEADERS",
           "leadersPerRound must be between 1 and the number of writers",
         );
-      return ok(new ConfiguredDag(algorithm, { rule: rule.value, leadersPerRound }, makeProtocol));
+      return ok(new ConfiguredDag(algorithm, { rule: rule.value, leadersPerRound }, parts));
     },
     configureFraction({ n }) {
       const rule = splitGroupRule(n);
       if (!rule.ok) return rule;
       const setting = { rule: rule.value, leadersPerRound: defaultLeaders(n) };
-      return ok(new ConfiguredDag(algorithm, setting, makeProtocol));
+      return ok(new ConfiguredDag(algorithm, setting, parts));
     },
   };
   return algorithm;
@@ -72,7 +75,7 @@ export function createDagAlgorithm(
  * The DAG for clients that only verify what its writers certified. It can check a genesis that names the DAG, but
  * cannot run the algorithm or judge misbehaviour, which keeps it small.
  */
-export const dagForVerifiers: Algorithm = createDagAlgorithm([], verifyOnlyProtocol);
+export const dagForVerifiers: Algorithm = createDagAlgorithm([], verifyOnlyProtocol, budgetFor);
 
 /**
  * Returns the entries of a genesis for `n` writers that run the DAG. By default f is the largest with n ≥ 3f+1; the
@@ -119,14 +122,14 @@ export function dagSettingOf(configured: Configured): DagSetting | undefined {
 class ConfiguredDag implements Configured {
   readonly algorithm: Algorithm;
   readonly setting: DagSetting;
-  readonly #makeProtocol: MakeProtocol;
+  readonly #parts: HostParts;
 
-  constructor(algorithm: Algorithm, setting: DagSetting, makeProtocol: MakeProtocol) {
+  constructor(algorithm: Algorithm, setting: DagSetting, parts: HostParts) {
     assert(setting.leadersPerRound >= 1, "every round has a leader");
     assert(setting.leadersPerRound <= setting.rule.n, "no writer leads a round twice");
     this.algorithm = algorithm;
     this.setting = setting;
-    this.#makeProtocol = makeProtocol;
+    this.#parts = parts;
   }
 
   get parameters(): DagParameters {
@@ -139,6 +142,7 @@ class ConfiguredDag implements Configured {
     options?: { readonly mustStayLive: boolean },
   ): ReturnType<Configured["resize"]> {
     const { name } = this.setting.rule;
+    const [, liveBudgetFor] = this.#parts;
     const budget = (options?.mustStayLive ? liveBudgetFor : budgetFor)(this.setting.rule, n);
     const rule = commitRule(name, budget);
     if (!rule.ok) return rule;
@@ -153,7 +157,8 @@ class ConfiguredDag implements Configured {
   protocolOf({ group, epoch, keys, startMs, batchesBefore }: Configuration): Protocol {
     assert(keys.length === this.setting.rule.n, "the rule is for this committee");
     assert(new Set(keys).size === keys.length, "no key votes for two writers");
-    return this.#makeProtocol(this, {
+    const [makeProtocol] = this.#parts;
+    return makeProtocol(this, {
       group,
       epoch,
       keys,

@@ -27,6 +27,7 @@ import {
   type RangeCommit,
   verifyCommitRange,
 } from "./commit-range.ts";
+import { liveBudgetFor } from "./commit-rule.ts";
 import { CommitVotes } from "./commit-votes.ts";
 import { createDagAlgorithm } from "./configure.ts";
 import { encodeDagMessage } from "./messages.ts";
@@ -46,6 +47,7 @@ import {
 export const dag: Algorithm = createDagAlgorithm(
   dagMisbehaviours,
   (configured, config) => new DagProtocol(configured, config) as unknown as Protocol,
+  liveBudgetFor,
 );
 
 /** The DAG for the writers of one configuration. */
