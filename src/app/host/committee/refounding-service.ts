@@ -181,7 +181,7 @@ export class RefoundingService implements Service {
     else
       log.warn(
         { writers: lostUrls },
-        "writers that were declared lost are running; remove their data",
+        "writers that were declared lost are running; stop them, and publish again what they accepted",
       );
   }
 

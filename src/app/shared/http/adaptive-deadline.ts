@@ -7,8 +7,8 @@ const factorMax = 64;
 const bytesPerMs = 4;
 
 /**
- * The deadline of responses whose size others choose, and that are of use only when complete. It doubles whenever it ends
- * one, since the local link may be slow. A minimum rate alone would let a faulty source hold every request for an hour.
+ * The deadline of responses whose size others choose, and that are of use only when complete. It doubles whenever it
+ * expires, since the local link may be slow. A minimum rate alone would let a faulty source hold every request for an hour.
  */
 export class AdaptiveDeadline {
   #factor = 1;
