@@ -17,7 +17,12 @@ function add({ totals, skipped, files, failures }, isGood, { file, name, nesting
   const { error } = details;
   if (!isGood && error?.failureType !== "subtestsFailed") {
     const reason = String(error?.cause?.stack ?? error?.cause ?? error).slice(0, reasonMax);
-    failures.push({ file: basename(file), name, reason });
+    const exit = error?.signal ?? error?.exitCode;
+    failures.push({
+      file: basename(file),
+      name,
+      reason: exit ? `${reason} (exit: ${exit})` : reason,
+    });
   }
 }
 
@@ -26,5 +31,11 @@ export default async function* (events) {
   const all = { totals: { pass: 0, fail: 0 }, skipped: [], files: {}, failures: [] };
   for await (const { type, data } of events)
     if (type === "test:pass" || type === "test:fail") add(all, type === "test:pass", data);
+    // An error after the end of its test fails the process, and only this event gives the reason.
+    else if (
+      type === "test:diagnostic" &&
+      /^(Error|Warning): .*asynchronous activity/.test(data.message)
+    )
+      all.failures.push({ name: "after a test", reason: data.message.slice(0, reasonMax) });
   yield JSON.stringify(all);
 }

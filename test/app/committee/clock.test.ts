@@ -2,11 +2,10 @@ import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer, type Server } from "node:http";
+import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { buffer } from "node:stream/consumers";
 import { after, before, beforeEach, describe, test } from "node:test";
 import {
   ClockFile,
@@ -27,6 +26,7 @@ import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import type { Trust } from "../../../src/core/proof/index.ts";
 import { readTime, requestTime } from "../../../src/core/time/index.ts";
 import type { LoadedKey } from "../../../src/io/files/index.ts";
+import { createBodyServer } from "../../support/http/body-server.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 
 const cast = castOf(4, { isReal: true });
@@ -48,12 +48,12 @@ describe("the clocks of four writers", () => {
       cast.network.writers.map(async (writer, i) => {
         const nodeKey = { signer: cast.signer(`w${i} node`) } as LoadedKey;
         const service = new RoughtimeService({ nodeKey });
-        const server = createServer(async (request, response) => {
+        const server = createBodyServer(async (_, response, body) => {
           const by = ahead[i];
           await onQuestion();
           if (by === hangs) return;
           asked++;
-          const said = service.respond(await buffer(request), Date.now() + (by ?? 0));
+          const said = service.respond(body, Date.now() + (by ?? 0));
           if (by === undefined || !said.ok) response.writeHead(503).end();
           else response.end(said.value);
         });

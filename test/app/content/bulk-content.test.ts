@@ -1,11 +1,9 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Completion, ContentFetcher } from "../../../src/app/host/content/index.ts";
@@ -14,6 +12,7 @@ import { type Digest, limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { changesDigest, encodeChanges } from "../../../src/core/mirror/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
+import { createBodyServer } from "../../support/http/body-server.ts";
 
 type Behaviour = "current" | "released" | "lying";
 
@@ -30,12 +29,12 @@ async function serve(
     const bytes = stored.get(digest) ?? assert.fail("an unknown blob was requested");
     return behaviour === "lying" ? randomBytes(bytes.length) : bytes;
   };
-  const server = createServer(async (request, response) => {
+  const server = createBodyServer(async (request, response, body) => {
     requests.push(`${behaviour} ${request.method}`);
     if (request.method === "GET") return response.end(contentOf(request.url?.slice(-64) as Digest));
-    const body = (await json(request)) as { digests: Digest[]; itemBytesMax: number };
-    const max = behaviour === "released" ? limits.packedBlobBytesMax : body.itemBytesMax;
-    for (const digest of body.digests) {
+    const asked = JSON.parse(String(body)) as { digests: Digest[]; itemBytesMax: number };
+    const max = behaviour === "released" ? limits.packedBlobBytesMax : asked.itemBytesMax;
+    for (const digest of asked.digests) {
       const bytes = contentOf(digest);
       if (bytes.length === lateBytes) await sleep(200);
       if (bytes.length <= max)

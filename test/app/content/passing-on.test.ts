@@ -2,29 +2,14 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { test } from "node:test";
 import { Appender } from "../../../src/app/client/broadcast/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
-import {
-  startTestNetwork,
-  type TestHost,
-  type TestNetwork,
-} from "../../../testing/network/index.ts";
-import { isQuick, whenAll } from "../../support/scope.ts";
+import { startTestNetwork, type TestHost } from "../../../testing/network/index.ts";
+import { whenAll } from "../../support/scope.ts";
 import { until } from "../../support/until.ts";
 
 const variable = "SMALTI_CONSENSUS_BROADCAST";
-let network: TestNetwork;
-
-before(async () => {
-  if (isQuick) return;
-  process.env[variable] = "epidemic";
-  network = await startTestNetwork({ writers: 7, readers: 0 });
-});
-after(async () => {
-  delete process.env[variable];
-  await network?.close();
-});
 
 /** Bytes that a writer has sent to the others. */
 async function sentBy({ home }: TestHost): Promise<number> {
@@ -34,7 +19,11 @@ async function sentBy({ home }: TestHost): Promise<number> {
   return Number(/^smalti_link_sent_bytes(?:\{\})? (\S+)$/m.exec(metrics)?.[1]);
 }
 
-test("one writer with much to say uploads it about twice, and all have it", whenAll, async () => {
+test("one writer with much to say uploads it about twice, and all have it", whenAll, async (t) => {
+  process.env[variable] = "epidemic";
+  t.after(() => delete process.env[variable]);
+  const network = await startTestNetwork({ writers: 7, readers: 0 });
+  t.after(() => network.close());
   const [busy = assert.fail(), ...others] = network.hosts;
   const before = await sentBy(busy);
   const [count, bytes] = [10, 50_000];

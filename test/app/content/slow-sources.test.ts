@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { json } from "node:stream/consumers";
 import { describe, type TestContext, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/index.ts";
@@ -11,6 +10,7 @@ import { type BlobNeed, bestEffort } from "../../../src/app/host/content/fetch-o
 import { runTransfers } from "../../../src/app/host/content/run-transfers.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
+import { createBodyServer } from "../../support/http/body-server.ts";
 import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";
 
 /** Runs transfers of [weight, duration, success] in simulated time. Returns when each was aborted, if it was. */
@@ -118,8 +118,8 @@ function drip(response: ServerResponse): void {
 /** Starts a source of {@link small}. It sends this many of the requested blobs, then ends or trickles. */
 async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
   const asked: number[] = [];
-  const server = createServer(async (request, response) => {
-    const { digests } = (await json(request)) as { digests: Digest[] };
+  const server = createBodyServer((_, response, body) => {
+    const { digests } = JSON.parse(String(body)) as { digests: Digest[] };
     asked.push(digests.length);
     for (const digest of digests.slice(0, most))
       response.write(
@@ -181,9 +181,9 @@ async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
   const blobs = new Map(all.map((bytes) => [digestOf(bytes), bytes]));
   const line = { urls: [] as string[], asked: 0 };
   for (let i = 0; i < 4; i++) {
-    const server = createServer(async (request, response) => {
+    const server = createBodyServer((_, response, body) => {
       line.asked++;
-      const { digests } = (await json(request)) as { digests: Digest[] };
+      const { digests } = JSON.parse(String(body)) as { digests: Digest[] };
       const items = digests.map(
         (digest) => [digest, blobs.get(digest) ?? Buffer.alloc(0)] as const,
       );
@@ -193,7 +193,9 @@ async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
       const timer = setInterval(() => {
         response.write(rest.subarray(0, 1000));
         rest = rest.subarray(1000);
-        if (rest.length === 0) response.end();
+        if (rest.length > 0) return;
+        clearInterval(timer);
+        response.end();
       }, 50);
       response.once("close", () => clearInterval(timer));
     });
@@ -238,11 +240,11 @@ test("a writer drops a source that trickles as another one gets the content, ste
   const hint = (await sourceOf(t, 0, "drips")).url;
   const all = [...small];
   let has = 0;
-  const other = createServer(async (request, response) => {
+  const other = createBodyServer((request, response, body) => {
     // At each poll, the publisher has uploaded another half.
     if (request.method === "HEAD") has += all.length / 2;
     const asked =
-      request.method === "HEAD" ? [] : ((await json(request)) as { digests: Digest[] }).digests;
+      request.method === "HEAD" ? [] : (JSON.parse(String(body)) as { digests: Digest[] }).digests;
     for (const [digest, bytes] of all.slice(0, has))
       if (asked.includes(digest)) response.write(Buffer.concat([bulkHeader(digest, 100), bytes]));
     response.end();

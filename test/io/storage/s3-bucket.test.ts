@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import type { Bucket } from "../../../src/io/ports/index.ts";
 import { openS3Bucket } from "../../../src/io/storage/index.ts";
+import { createBodyServer } from "../../support/http/body-server.ts";
 
 const errorOf = (code: string): string =>
   `<?xml version="1.0" encoding="UTF-8"?><Error><Code>${code}</Code><Message>no</Message></Error>`;
@@ -54,8 +55,7 @@ function faultOf({ method, url = "", headers }: IncomingMessage, body: Buffer): 
 test("requests are signed as Amazon demands, also with temporary keys", async () => {
   const objects = new Map<string, Buffer>();
   const faults: string[] = [];
-  const server = createServer(async (request, response) => {
-    const body = Buffer.concat(await request.toArray());
+  const server = createBodyServer(async (request, response, body) => {
     const fault = faultOf(request, body);
     const { method, url = "", headers } = request;
     const [path = "", query = ""] = url.split("?");

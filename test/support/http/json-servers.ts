@@ -1,5 +1,6 @@
-import { createServer, type IncomingMessage, type Server } from "node:http";
+import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
+import { createBodyServer } from "./body-server.ts";
 
 /** Answers a request with JSON, with a {@link Refusal}, or with `undefined` for "not found". */
 export type Answers = (request: { readonly url: string; readonly body: Buffer }) => unknown;
@@ -13,20 +14,14 @@ export class Refusal {
   }
 }
 
-async function bodyOf(request: IncomingMessage): Promise<Buffer> {
-  const pieces: Buffer[] = [];
-  for await (const piece of request) pieces.push(piece as Buffer);
-  return Buffer.concat(pieces);
-}
-
 /** HTTP servers whose responses a test defines. */
 export class JsonServers {
   readonly #servers: Server[] = [];
 
   /** Starts a server. Returns its address. */
   async serve(answers: Answers): Promise<string> {
-    const server = createServer(async (request, response) => {
-      const said = answers({ url: request.url ?? "", body: await bodyOf(request) });
+    const server = createBodyServer((request, response, body) => {
+      const said = answers({ url: request.url ?? "", body });
       const isRefused = said === undefined || said instanceof Refusal;
       response.statusCode = isRefused ? 400 : 200;
       response.end(JSON.stringify(said === undefined ? new Refusal("NOT_FOUND") : said));

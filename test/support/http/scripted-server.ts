@@ -1,5 +1,6 @@
-import { createServer, type Server } from "node:http";
+import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
+import { createBodyServer } from "./body-server.ts";
 
 /** A server with scripted answers, and 404 for all other paths. It records the posted bodies. */
 export class ScriptedServer {
@@ -10,12 +11,10 @@ export class ScriptedServer {
   readonly posted = new Map<string, Buffer[]>();
 
   private constructor() {
-    this.#server = createServer(async (request, response) => {
+    this.#server = createBodyServer((request, response, body) => {
       const { pathname, searchParams } = new URL(request.url ?? "/", "http://server");
-      const pieces: Buffer[] = [];
-      for await (const piece of request) pieces.push(piece as Buffer);
       if (request.method === "POST")
-        this.posted.set(pathname, [...(this.posted.get(pathname) ?? []), Buffer.concat(pieces)]);
+        this.posted.set(pathname, [...(this.posted.get(pathname) ?? []), body]);
       const script = this.answers.get(pathname);
       const answer: unknown = typeof script === "function" ? script(searchParams) : script;
       if (answer === undefined) response.writeHead(404).end("{}");

@@ -1,10 +1,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { buffer } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
@@ -13,6 +11,7 @@ import { extractJsonObject, type PublicKey } from "../../../src/core/base/index.
 import { Ed25519Verifier, sha256 } from "../../../src/core/crypto/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { smalti } from "../../support/hosts/net.ts";
+import { createBodyServer } from "../../support/http/body-server.ts";
 
 interface Operator {
   readonly home: string;
@@ -103,8 +102,7 @@ test("an operator who sends two entries is named by its own signatures, and the 
   const entry = JSON.parse(extractJsonObject(await readFile(cheater.entry, "utf8")));
   let plan: { participants: PublicKey[] } | undefined;
   let twins: CeremonyParticipant[] = [];
-  const server = createServer(async (request, response) => {
-    const body = await buffer(request);
+  const server = createBodyServer(async (_, response, body) => {
     for (const twin of twins) twin.receive(body);
     response.end(JSON.stringify({ plan, nowMs: Date.now() }));
   });

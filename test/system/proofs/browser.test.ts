@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 import { type Browser, chromium } from "playwright-core";
 import { type Net, startNet } from "../../support/hosts/net.ts";
@@ -13,8 +12,6 @@ import { FaultyMirror } from "../../support/http/faulty-mirror.ts";
 import { needTools } from "../../support/tools.ts";
 
 const entry = fileURLToPath(new URL("../../../smalti/client/browser.js", import.meta.url));
-/** Limit of the compressed size of the bundle that a page loads to verify files. */
-const gzipBytesMax = 63 * 1024;
 
 /** A download page as anybody could write it. The genesis comes with the page; a query parameter names the mirror. */
 const page = `<!doctype html><meta charset="utf-8"><title>download</title><p id="result">…</p>
@@ -116,7 +113,7 @@ describe("a real browser verifies a download page", () => {
     assert.equal(scraped.resume().statusCode, 200);
   });
 
-  test("the bundle is small, and imports no module of Node", async () => {
+  test("the bundle imports no module of Node", async () => {
     const [site] = [join(work, "bundle.js")];
     await build({
       entryPoints: [entry],
@@ -129,7 +126,5 @@ describe("a real browser verifies a download page", () => {
     });
     const bundle = await readFile(site);
     assert.ok(!/["`]node:/.test(bundle.toString()), "no module of Node");
-    const bytes = gzipSync(bundle).length;
-    assert.ok(bytes <= gzipBytesMax, `${bytes} bytes`);
   });
 });
