@@ -122,6 +122,7 @@ export const walkMutants = [
     find: 'return this.isSigning ? { kind: "stuck" }',
     put: 'return state.isWanted && this.isSigning ? { kind: "stuck" }',
     says: "a returning writer waits for payload before it asks for rounds",
+    test: "core/dag/catch-up-signing",
   },
   {
     file: "core/pbft/participant.js",

@@ -50,3 +50,13 @@ test("a writer restored from an old disk signs nothing during state transfer", (
   assert.ok(old.round < 200, `it is still behind, at round ${old.round}`);
   assert.deepEqual(signed, [], "it signs no round that it may have signed before");
 });
+
+test("a writer that may sign only a later round asks for it, also without payload", () => {
+  const config = configOf(ruleOf("three", 4, 1));
+  const asks = [1, 5].map((minRound) =>
+    machineOf(config, 3, { ...freshRecovery, maySign: false })
+      .step({ type: "resume", minRound }, 1000)
+      .some(({ type }) => type === "needs-round"),
+  );
+  assert.deepEqual(asks, [false, true]);
+});
