@@ -256,4 +256,11 @@ export const walkMutants = [
     says: "a host evicts a file that the bucket only acknowledged",
     story: "a bucket loses an upload",
   },
+  {
+    file: "app/host/store/log/batch-archive.js",
+    find: "(this.nextStored(after + 1) ?? 0) > after + 1",
+    put: "after < (this.tip?.index ?? 0) && !this.has(after + 1)",
+    says: "stalls: a host without a certificate does not report dropped history",
+    story: "that has dropped its history",
+  },
 ];

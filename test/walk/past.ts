@@ -685,6 +685,17 @@ const stories: readonly Story[] = [
     consensus: "dag",
     steps: ["publish", "the writers make a key", "split the network"],
   },
+  {
+    says: "new writers join a refounded network that has dropped its history",
+    consensus: "dag",
+    isSlow: true,
+    steps: [
+      { name: "hosts limit their retention", seed: 322001352 },
+      { name: "end the epoch", seed: 659684419 },
+      { name: "a quiet while", seed: 166656558 },
+      { name: "lose two writers, and refound at the second attempt", seed: 1016993628 },
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

@@ -112,6 +112,7 @@ export class GarbageCollector implements Service {
 
   /** Applies the retention settings, and runs a collection if the {@link CollectionSchedule} says so. */
   async runIfDue(): Promise<CollectionReport | undefined> {
+    if (this.#deps.heads.servedHeight === 0) return undefined;
     const { retainer } = this.#deps.content;
     const { retained: after } = await this.#selectRetained();
     const { retained: before, holding } = retainer;

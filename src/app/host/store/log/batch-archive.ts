@@ -242,7 +242,7 @@ export class BatchArchive {
    * Whether the batch after `after` was accepted by the network but is not stored: it was dropped, or never arrived.
    */
   lacks(after: number): boolean {
-    return after < (this.tip?.index ?? 0) && !this.has(after + 1);
+    return (this.nextStored(after + 1) ?? 0) > after + 1;
   }
 
   /** Returns a function that finds the log of a batch. Its readers read many records with few disk accesses. */
