@@ -223,4 +223,32 @@ export const broadcastMutants = [
     says: "each copy of a change list is checked",
     test: "app/publishing/upload-service",
   },
+  {
+    file: "core/dag/ordering.js",
+    find: "certified + uncertifiedMax",
+    put: "Infinity",
+    says: "stalls: any number of commits stays without a certificate",
+    test: "core/dag/long-stall",
+  },
+  {
+    file: "core/dag/ordering.js",
+    find: "this.awaitsCertificate ? 0 : this.#votedIndex",
+    put: "this.#votedIndex",
+    says: "stalls: lost commit votes are not repeated",
+    test: "core/dag/long-stall",
+  },
+  {
+    file: "core/dag/machine.js",
+    find: "this.round <= this.horizon + 1",
+    put: "this.round <= this.horizon",
+    says: "stalls: a block is proposed on pruned parents",
+    test: "core/dag/long-stall",
+  },
+  {
+    file: "core/broadcast/state-transfer.js",
+    find: "untilMs + avoidMs",
+    put: "untilMs + 1e9",
+    says: "stalls: a peer that once had no commits is avoided forever",
+    test: "core/replica/host-parts",
+  },
 ];

@@ -24,6 +24,8 @@ const smallLagBatches = 30;
 assert(smallLagBatches < limits.commitLagMax, "a host requests batches before it drops messages");
 /** Useless requests in a row after which a peer's claim to be ahead is ignored. */
 const strikesMax = 3;
+/** How long other peers are preferred after a useless request, milliseconds. A faulty peer can cause such requests to honest ones. */
+const avoidMs = 10_000;
 /** If the lag is large, a response that takes longer than this, milliseconds, and has few batches counts as useless. */
 const slowResponseMs = 1000;
 /** Minimum time until the next wake-up, milliseconds. */
@@ -35,6 +37,8 @@ interface OpenRequest {
   readonly untilMs: number;
   /** Whether this host was far behind when it sent the request. */
   readonly isFar: boolean;
+  /** Whether the peer claimed to have more. */
+  readonly isClaimed: boolean;
 }
 
 /**
@@ -48,8 +52,10 @@ export class StateTransfer {
   readonly #random: Prng;
   /** Peer → index of its last batch, as it claims. Bound: one per writer; a lost link removes it. */
   readonly #hints = new Map<Author, number>();
-  /** Peer → useless requests since its last useful response. Bound: one per writer; a useful response removes it. */
+  /** Peer → useless requests for what it claimed. Bound: one per writer; a useful response removes it. */
   readonly #strikes = new Map<Author, number>();
+  /** Peer → until when others are preferred. Bound: one per writer. */
+  readonly #avoidedUntilMs = new Map<Author, number>();
   #laggingSinceMs: number | undefined;
   #inFlight: OpenRequest | undefined;
   /**
@@ -125,13 +131,16 @@ export class StateTransfer {
     if (lastIndex <= request.after || isTrickle) return this.#strike();
     this.#inFlight = undefined;
     this.#strikes.delete(peer);
+    this.#avoidedUntilMs.delete(peer);
   }
 
   /** Ends the request in flight as useless. */
   #strike(): void {
-    const { peer } = defined(this.#inFlight, "the request in flight");
+    const { peer, isClaimed, untilMs } = defined(this.#inFlight, "the request in flight");
     this.#inFlight = undefined;
-    if (!this.#policy.isForgiving) this.#strikes.set(peer, this.#strikesOf(peer) + 1);
+    if (this.#policy.isForgiving) return;
+    this.#avoidedUntilMs.set(peer, untilMs + avoidMs);
+    if (isClaimed) this.#strikes.set(peer, this.#strikesOf(peer) + 1);
   }
 
   /** Returns the peer to send a request to now, if any. */
@@ -165,6 +174,7 @@ export class StateTransfer {
       candidates.filter(
         (candidate) => reachable.has(candidate) && this.#windows.stateOf(candidate) === "open",
       ),
+      nowMs,
     );
     if (!isUrgent || peer === undefined) return undefined;
     this.#inFlight = {
@@ -172,17 +182,19 @@ export class StateTransfer {
       after: lastIndex,
       untilMs: nowMs + this.#policy.responseTimeoutMs,
       isFar,
+      isClaimed: claimants.includes(peer),
     };
     this.#outstanding.set(peer, (this.#outstanding.get(peer) ?? 0) + 1);
     this.#windows.onRequest(peer);
     return peer;
   }
 
-  /** Picks one of the peers with the fewest strikes at random. */
-  #choose(peers: readonly Author[]): Author | undefined {
-    const fewest = Math.min(...peers.map((peer) => this.#strikesOf(peer)));
-    const best = peers.filter((peer) => this.#strikesOf(peer) === fewest);
-    assert(best.length > 0 || peers.length === 0, "one of the peers has the fewest strikes");
+  /** Picks a random peer that is not avoided, or else the one that failed longest ago. */
+  #choose(peers: readonly Author[], nowMs: number): Author | undefined {
+    const freeAtMs = (peer: Author): number => Math.max(nowMs, this.#avoidedUntilMs.get(peer) ?? 0);
+    const earliestMs = Math.min(...peers.map(freeAtMs));
+    const best = peers.filter((peer) => freeAtMs(peer) === earliestMs);
+    assert(best.length > 0 || peers.length === 0, "one of the peers is free first");
     return best[this.#random.below(Math.max(1, best.length))];
   }
 

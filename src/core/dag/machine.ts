@@ -45,8 +45,8 @@ export class DagMachine {
   /** The blocks in memory, which peers may request. */
   readonly blocks: KnownBlocks;
   #isPaused = false;
-  /** Whether the graph has grown since the last decision. */
-  #hasGrown = true;
+  /** Whether the graph may decide more than is ordered. */
+  #mayDecide = true;
   /** The certificate with which this host last compared its own commits. */
   #compared: CommitCertificate | undefined;
   /** Bound: the effects of one input. */
@@ -294,7 +294,7 @@ export class DagMachine {
     // Payload of a Byzantine writer justifies no round. That of a first twin does: the other twin is not known yet.
     const isByzantine = twin !== undefined || this.#proposer?.isConvicted(ref.author) === true;
     this.#ordering.trackPayload(entry, !isByzantine);
-    this.#hasGrown = true;
+    this.#mayDecide = true;
     this.#leaderWait.onBlock(ref.author, this.#clock.lateness(ref.round, monotonicMs));
     this.#clock.observe(ref.round, ref.author, monotonicMs);
     return entry;
@@ -303,9 +303,10 @@ export class DagMachine {
   /** Orders what the graph decides (§§8–9), and compares the order with the newest certificate (§11). */
   #order(monotonicMs: number): void {
     if (this.#ordering.violation !== undefined) return;
-    if (this.#hasGrown) {
-      this.#hasGrown = false;
-      this.#applyOutcome(this.#ordering.decide(), monotonicMs);
+    if (this.#mayDecide && !this.#ordering.awaitsCertificate) {
+      const outcome = this.#ordering.decide();
+      this.#mayDecide = this.#ordering.awaitsCertificate;
+      this.#applyOutcome(outcome, monotonicMs);
     }
     const { certified } = this.#votes;
     if (certified === this.#compared || this.#ordering.violation !== undefined) return;
@@ -331,7 +332,7 @@ export class DagMachine {
   }
 
   #onCertified({ commits, certificate }: CertifiedRange, monotonicMs: number): void {
-    this.#hasGrown = true;
+    this.#mayDecide = true;
     this.#votes.restartAt(certificate);
     for (const certified of commits) {
       if (certified.commit.index > this.#ordering.last.index) this.#adopt(certified, monotonicMs);
@@ -364,6 +365,8 @@ export class DagMachine {
     if (proposer === undefined || this.#isPaused) return;
     // A single writer is its own quorum: it continues until nothing is left to order.
     while (this.#ordering.violation === undefined) {
+      // A commit that was cut short can move the horizon past the parents of the current round.
+      if (this.horizon > 0 && this.round <= this.horizon + 1) return;
       const isWanted = this.wantsRound;
       const { hasPendingVote, decidedRound } = this.#ordering;
       const proposal = proposer.next(

@@ -12,6 +12,12 @@ import { horizonAfter, linearize, medianTime } from "./linearize.ts";
 /** Digests of own commits that are kept, to compare them with those that others vote for. */
 const digestsKept = 2000;
 assert(digestsKept >= limits.commitVotesMax, "the digests of all pending votes are kept");
+/**
+ * Most commits that a host decides beyond its newest certificate. The end of a stall decides any number of slots at once,
+ * but a lagging host can fetch only commits that are near a certificate. One block can vote for all of them.
+ */
+const uncertifiedMax = limits.commitVotesMax;
+assert(uncertifiedMax < limits.commitLagMax, "a host that drops blocks can fetch commits instead");
 assert(
   limits.payloadBytesMax + limits.headerBytesMax + 256 <= limits.commitBytesMax,
   "the largest block fits a commit",
@@ -41,11 +47,10 @@ export class Ordering {
     readonly round: number;
     readonly tsMs: number;
   };
-  /**
-   * Commit votes that this host has yet to cast. Bound: `commitVotesMax`; the oldest is dropped, and its next block
-   * takes all.
-   */
-  #pendingVotes: CommitVote[] = [];
+  /** The newest commit that this host has voted for since its start. */
+  #votedIndex = 0;
+  /** The last commit at the start. It counts as certified, since the log keeps no certificates. */
+  #startIndex: number;
   #hasPendingPayloadVote = false;
   #openPayloads = 0;
   #violation: string | undefined;
@@ -64,8 +69,9 @@ export class Ordering {
     this.#config = config;
     this.#graph = graph;
     this.#votes = votes;
+    this.#startIndex = config.commitsBefore ?? 0;
     this.#last = {
-      index: config.commitsBefore ?? 0,
+      index: this.#startIndex,
       digest: genesisCommitDigest(config.group, config.epoch),
       round: 0,
       tsMs: config.genesisTimeMs,
@@ -96,9 +102,15 @@ export class Ordering {
     return this.#openPayloads > 0;
   }
 
-  /** Whether this host has yet to vote for ordered payload. That justifies a round, after a short delay. */
+  /** Whether the next commit waits for votes on the earlier ones. */
+  get awaitsCertificate(): boolean {
+    const certified = Math.max(this.#startIndex, this.#votes.certified?.index ?? 0);
+    return this.#last.index >= certified + uncertifiedMax;
+  }
+
+  /** Whether ordered payload or the next commit needs this host's vote. That justifies a round, after a short delay. */
   get hasPendingVote(): boolean {
-    return this.#hasPendingPayloadVote;
+    return this.#hasPendingPayloadVote || this.awaitsCertificate;
   }
 
   /** Counts the payload of a block as open if it is worth another round. */
@@ -122,22 +134,29 @@ export class Ordering {
     assert(this.#openPayloads >= 0, "only open payload is closed");
   }
 
-  /** Takes the commit votes for the next own block. They are returned once. */
+  /** Takes the commit votes for the next own block. They are repeated only while the order awaits a certificate. */
   takeVotes(): readonly CommitVote[] {
-    const votes = this.#pendingVotes;
-    this.#pendingVotes = [];
+    const last = this.#last.index;
+    const voted = this.awaitsCertificate ? 0 : this.#votedIndex;
+    const votes: CommitVote[] = [];
+    for (let index = Math.max(voted, last - limits.commitVotesMax) + 1; index <= last; index++) {
+      const digest = this.#digests.get(index);
+      if (digest !== undefined) votes.push({ index, digest });
+    }
+    this.#votedIndex = last;
     this.#hasPendingPayloadVote = false;
     assert(votes.length <= limits.commitVotesMax, "the pending votes fit a header");
     return votes;
   }
 
-  /** Orders all that the graph decides. Idempotent. */
+  /** Orders what the graph decides, until it {@link awaitsCertificate}. Idempotent. */
   decide(): OrderingOutcome {
     const { rule, leadersPerRound } = this.#config;
     for (const decision of decideFrom(
       { graph: this.#graph, rule, leadersPerRound },
       this.#cursor,
     )) {
+      if (this.awaitsCertificate) break;
       if (decision.kind === "violation") {
         this.#halt(`slot ${decision.slot.round}/${decision.slot.author} has two committed blocks`);
         break;
@@ -176,7 +195,7 @@ export class Ordering {
     return this.#outcome();
   }
 
-  /** Restores the end of the order and the pending votes from the logged commits, oldest first. */
+  /** Restores the end of the order from the logged commits, oldest first. */
   recover(commits: readonly Commit[]): void {
     const lastCommit = commits.at(-1);
     if (lastCommit === undefined) return;
@@ -190,10 +209,7 @@ export class Ordering {
       tsMs: lastCommit.tsMs,
     };
     this.#cursor = this.#slotOf(lastCommit);
-    this.#pendingVotes = commits.slice(-limits.commitVotesMax).map(({ index }) => ({
-      index,
-      digest: defined(this.#digests.get(index), "a recent digest"),
-    }));
+    this.#startIndex = lastCommit.index;
   }
 
   /** Marks the blocks of a recovered commit as ordered. Those above the horizon must be in the graph. */
@@ -228,14 +244,8 @@ export class Ordering {
     const { index, digest } = this.#last;
     const newest = this.#digests.get(index);
     assert(newest === digest || this.#digests.size === 0, "the last commit has its digest");
-    assert(
-      (this.#pendingVotes.at(-1)?.index ?? index) === index,
-      "the last pending vote is the newest",
-    );
-    assert(
-      !this.#hasPendingPayloadVote || this.#pendingVotes.length > 0,
-      "a pending vote can be cast",
-    );
+    assert(this.#votedIndex <= index, "a host votes only for commits that it has");
+    assert(!this.#hasPendingPayloadVote || this.#votedIndex < index, "a pending vote can be cast");
   }
 
   #halt(detail: string): void {
@@ -290,8 +300,6 @@ export class Ordering {
     this.#last = { index: commit.index, digest, round: commit.leader.round, tsMs: commit.tsMs };
     this.#effects.push({ type: "persist-commit", commit, bytes });
     const payloads = ordered.flatMap((entry) => this.#order(entry));
-    this.#pendingVotes.push({ index: commit.index, digest });
-    if (this.#pendingVotes.length > limits.commitVotesMax) this.#pendingVotes.shift();
     if (payloads.length > 0) this.#hasPendingPayloadVote = true;
     this.#effects.push({
       type: "accept",

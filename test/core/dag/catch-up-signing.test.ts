@@ -6,14 +6,14 @@ import { commitDigest, refKey } from "../../../src/core/dag/index.ts";
 import {
   configOf,
   freshRecovery,
-  fullRounds,
   machineOf,
+  votingRounds,
 } from "../../support/consensus/dag-forge.ts";
 import { ruleOf } from "../../support/consensus/dag-world.ts";
 
 test("a writer restored from an old disk signs nothing during state transfer", () => {
   const config = configOf(ruleOf("three", 4, 1));
-  const rounds = fullRounds(config, 200);
+  const rounds = votingRounds(config, 200);
   const known = new Map(rounds.flat().map((block) => [refKey(block.ref), block]));
   const commits: CertifiedCommit[] = [];
   const observer = machineOf(config, 0, { ...freshRecovery, maySign: false });

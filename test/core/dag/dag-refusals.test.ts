@@ -15,6 +15,7 @@ import {
   ownFirst,
   pushed,
   released,
+  votingRounds,
 } from "../../support/consensus/dag-forge.ts";
 import { cheaterWorld, twinChain } from "../../support/consensus/dag-siege.ts";
 import { ruleOf } from "../../support/consensus/dag-world.ts";
@@ -35,7 +36,7 @@ test("a dropped block has a code: duplicate, twin, on a refused block, below the
   assert.deepEqual(codes(machine.step(pushed(shown), 2)), []);
   assert.deepEqual(codes(machine.step(pushed(twin), 2)), ["TWIN_PUSHED"]);
   assert.deepEqual(codes(machine.step(pushed(upon), 2)), ["ON_REFUSED"]);
-  const rounds = fullRounds(world.config, 120).flat();
+  const rounds = votingRounds(world.config, 120).flat();
   const far = machineOf(world.config, 0, { ...freshRecovery, maySign: false });
   for (const block of rounds) far.step(fetched(block, 1), 1);
   const [first] = rounds;

@@ -129,8 +129,13 @@ describe("numbers that a cheater chooses", () => {
       driven.wait(300);
       const own = driven.ownBlocks.at(-1);
       assert.ok(own?.ref.round === round, `round ${round} of ${own?.ref.round}`);
+      const { commitVotes } = own.header;
       const blocks = others.map((author) =>
-        blockOf(cast, { author, round, change: { parents: ownFirst(parents, author) } }),
+        blockOf(cast, {
+          author,
+          round,
+          change: { parents: ownFirst(parents, author), commitVotes },
+        }),
       );
       for (const [i, block] of blocks.entries())
         driven.hear(others[i] ?? 0, { type: "block", wire: block.wire });

@@ -151,13 +151,34 @@ describe("state transfer (dag.md §11)", () => {
     const stateTransfer = new StateTransfer(new Prng(1));
     const asked: (number | undefined)[] = [];
     for (let i = 0; i < 30; i++) {
-      const nowMs = 1000 + 4000 * i;
+      const nowMs = 1000 + 400 * i;
       const peer = stateTransfer.next({ ...state([1, 2, 3]), lastIndex: 10 + i }, nowMs);
       asked.push(peer);
       if (peer !== undefined && peer !== 3 && stateTransfer.settleRequest(peer))
         stateTransfer.onResponse(peer, 11 + i);
     }
     assert.ok(asked.filter((peer) => peer === 3).length <= 1, `${asked}`);
+  });
+
+  test("peers that once had nothing to send are asked again, although another one always sends a little", () => {
+    const stateTransfer = new StateTransfer(new Prng(1));
+    let lastIndex = 10;
+    const ask = (reachable: number[], nowMs: number, gain: number) => {
+      const peer = stateTransfer.next({ ...state(reachable), lastIndex }, nowMs) ?? assert.fail();
+      stateTransfer.settleRequest(peer);
+      lastIndex += gain;
+      stateTransfer.onResponse(peer, lastIndex, nowMs);
+      return peer;
+    };
+    for (let i = 0; i < 100; i++) ask([1, 2], 1000 + i, 0);
+    stateTransfer.hint(Author(1), 500);
+    assert.ok(
+      stateTransfer.isFarBehind(lastIndex),
+      "it had claimed nothing, so it is still believed",
+    );
+    const asked = Array.from({ length: 30 }, (_, i) => ask([1, 2, 3], 2000 + 1000 * i, 1));
+    assert.deepEqual(new Set(asked.slice(0, 10)), new Set([3]));
+    assert.deepEqual(new Set(asked.slice(15)), new Set([1, 2, 3]));
   });
 
   test("state transfer without reachable peers wakes only after a pause", () => {

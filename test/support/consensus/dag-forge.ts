@@ -129,6 +129,24 @@ export function fullRounds(config: DagConfig, rounds: number): VerifiedBlock[][]
   return all;
 }
 
+/** Like {@link fullRounds}, but each block votes for the newest commit, so that any number of them is ordered. */
+export function votingRounds(config: DagConfig, rounds: number): VerifiedBlock[][] {
+  const observer = machineOf(config, 0, { ...freshRecovery, maySign: false });
+  const all = fullRounds(config, 1);
+  for (let round = 2; round <= rounds; round++) {
+    const below = all.at(-1) ?? [];
+    for (const block of below) observer.step(pushed(block), 1000);
+    const commitVotes = observer.lastCommit.index > 0 ? [observer.lastCommit] : [];
+    const refs = below.map(({ ref }) => ref);
+    all.push(
+      refs.map(({ author }) =>
+        forge(config, { author, round, parents: ownFirst(refs, author), commitVotes }),
+      ),
+    );
+  }
+  return all;
+}
+
 export const authorsOf = (authors: readonly number[]): ReadonlySet<Author> =>
   new Set(authors.map(Author));
 

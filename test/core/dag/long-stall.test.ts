@@ -1,0 +1,102 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { limits, Round } from "../../../src/core/base/index.ts";
+import { segmentOf } from "../../../src/core/consensus/index.ts";
+import { blockTime } from "../../../src/core/dag/abstention.ts";
+import { encodeCommit } from "../../../src/core/dag/commit.ts";
+import { commitDigest } from "../../../src/core/dag/index.ts";
+import {
+  authorsOf,
+  forge,
+  machineOf,
+  ownFirst,
+  pushed,
+  released,
+} from "../../support/consensus/dag-forge.ts";
+import { cheaterWorld } from "../../support/consensus/dag-siege.ts";
+import { DagWorld, ruleOf } from "../../support/consensus/dag-world.ts";
+
+/** Writer 1 votes for no commit. It abstains in every third round, so each undecided slot has an undecided anchor. */
+function stallUntil(world: DagWorld, endRound: number): void {
+  const step = world.step.bind(world);
+  let signedRound = 0;
+  world.step = (i, input) => {
+    if (i !== 1) return step(i, input);
+    if (input.type !== "block" || input.block.ref.round <= signedRound) return;
+    const { round, parents } = input.block.header;
+    signedRound = round;
+    const tsMs = blockTime(world.now, round < endRound && round % 3 === 0);
+    const block = forge(world.config, { author: 1, round, parents: ownFirst(parents, 1), tsMs });
+    for (const peer of [0, 2]) world.deliver(1, peer, block);
+  };
+}
+
+for (const restarts of [false, true])
+  test(`every commit that ends a long stall gets the votes of the honest writers${restarts ? ", also across a restart" : ""}`, () => {
+    const rule = ruleOf("three", 4, 1);
+    const world = new DagWorld({ rule, seed: 1, delayMs: 2, hasAbstentions: true });
+    const [honest = assert.fail()] = world.hosts;
+    stallUntil(world, 200);
+    world.kill(3);
+    world.submit(0, ["first"]);
+    world.run(world.now + 1000);
+    world.submit(0, ["waits"]);
+    for (let i = 0; i < 100_000 && honest.batches.length < 30; i++) world.run(world.now + 10);
+    assert.ok(honest.signedRound >= 200, "the order has stalled");
+    if (restarts) world.restart(0);
+    world.run(world.now + 600_000);
+    assert.ok(honest.batches.length > limits.commitLagMax + limits.commitVotesMax);
+    const voted = new Set(
+      honest.log.blocks
+        .filter(({ ref }) => ref.author === 2)
+        .flatMap(({ header }) => header.commitVotes.map(({ index }) => index)),
+    );
+    assert.ok(voted.size > limits.commitLagMax);
+    assert.equal(voted.size, Math.max(...voted));
+  });
+
+test("without a certificate a writer stops ordering, and repeats its votes until it has one", () => {
+  const { config, honest } = cheaterWorld(121);
+  const machine = machineOf(config, 3);
+  for (const block of honest.slice(0, 120).flat()) machine.step(pushed(block), 1000);
+  assert.equal(machine.lastCommit.index, limits.commitVotesMax);
+  machine.step({ type: "reachable", authors: authorsOf([0, 1, 2]) }, 1000);
+  const below = honest[120] ?? [];
+  const own = [
+    ...below.flatMap((block) => machine.step(pushed(block), 60_000)),
+    ...machine.step({ type: "tick" }, 90_000),
+  ];
+  assert.deepEqual(
+    released(own).map(({ header }) => header.commitVotes.length),
+    [limits.commitVotesMax, limits.commitVotesMax],
+  );
+  const parents = ownFirst(
+    below.map(({ ref }) => ref),
+    0,
+  );
+  const vote = forge(config, { author: 0, round: 122, parents, commitVotes: [machine.lastCommit] });
+  machine.step(pushed(vote), 90_000);
+  assert.ok(machine.decidedRound > 115);
+});
+
+test("a writer proposes nothing on parents that a commit with a far leader has pruned", () => {
+  const { config, honest } = cheaterWorld(10);
+  const signed = [57, 60, 200].map((leaderRound) => {
+    const machine = machineOf(config, 3);
+    const blocks = honest.flat();
+    const refs = blocks.map(({ ref }) => ref);
+    const leader = { ...(refs[leaderRound % 4] ?? assert.fail()), round: Round(leaderRound) };
+    const commit = { index: 1, prev: machine.lastCommit.digest, leader, blocks: refs, tsMs: 1000 };
+    const bytes = encodeCommit(commit);
+    const digest = commitDigest(bytes);
+    const certificate = { index: 1, digest, voters: [] };
+    machine.step(
+      { type: "certified", commits: [{ commit, bytes, digest, blocks }], certificate },
+      1000,
+    );
+    machine.step({ type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from("x")]) }, 1000);
+    return released(machine.step({ type: "reachable", authors: authorsOf([0, 1, 2]) }, 9000))
+      .length;
+  });
+  assert.deepEqual(signed, [1, 0, 0]);
+});
