@@ -251,4 +251,11 @@ export const broadcastMutants = [
     says: "stalls: a peer that once had no commits is avoided forever",
     test: "core/replica/host-parts",
   },
+  {
+    file: "core/dag/ordering.js",
+    find: "uncertifiedMax, this.#votes.endorsedIndex",
+    put: "uncertifiedMax",
+    says: "stalls: writers without certificates never meet",
+    test: "core/dag/long-stall",
+  },
 ];

@@ -49,8 +49,6 @@ export class Ordering {
   };
   /** The newest commit that this host has voted for since its start. */
   #votedIndex = 0;
-  /** The last commit at the start. It counts as certified, since the log keeps no certificates. */
-  #startIndex: number;
   #hasPendingPayloadVote = false;
   #openPayloads = 0;
   #violation: string | undefined;
@@ -69,9 +67,8 @@ export class Ordering {
     this.#config = config;
     this.#graph = graph;
     this.#votes = votes;
-    this.#startIndex = config.commitsBefore ?? 0;
     this.#last = {
-      index: this.#startIndex,
+      index: config.commitsBefore ?? 0,
       digest: genesisCommitDigest(config.group, config.epoch),
       round: 0,
       tsMs: config.genesisTimeMs,
@@ -102,10 +99,13 @@ export class Ordering {
     return this.#openPayloads > 0;
   }
 
-  /** Whether the next commit waits for votes on the earlier ones. */
+  /**
+   * Whether the next commit waits for votes on the earlier ones. A host may always go as far as an honest writer is, so
+   * f+1 of them meet at one commit, even if a restart has lost their certificates.
+   */
   get awaitsCertificate(): boolean {
-    const certified = Math.max(this.#startIndex, this.#votes.certified?.index ?? 0);
-    return this.#last.index >= certified + uncertifiedMax;
+    const certified = this.#votes.certified?.index ?? this.#config.commitsBefore ?? 0;
+    return this.#last.index >= Math.max(certified + uncertifiedMax, this.#votes.endorsedIndex);
   }
 
   /** Whether ordered payload or the next commit needs this host's vote. That justifies a round, after a short delay. */
@@ -209,7 +209,6 @@ export class Ordering {
       tsMs: lastCommit.tsMs,
     };
     this.#cursor = this.#slotOf(lastCommit);
-    this.#startIndex = lastCommit.index;
   }
 
   /** Marks the blocks of a recovered commit as ordered. Those above the horizon must be in the graph. */

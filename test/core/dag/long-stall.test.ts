@@ -100,3 +100,19 @@ test("a writer proposes nothing on parents that a commit with a far leader has p
   });
   assert.deepEqual(signed, [1, 0, 0]);
 });
+
+test("without a certificate a writer goes as far as f+1 others have voted", () => {
+  const { config, honest } = cheaterWorld(160);
+  const machine = machineOf(config, 3);
+  for (const block of honest.flat()) machine.step(pushed(block), 1000);
+  const below = (honest.at(-1) ?? []).map(({ ref }) => ref);
+  const reached = [110, 100].map((index, author) => {
+    const commitVotes = [{ index, digest: config.group }];
+    machine.step(
+      pushed(forge(config, { author, round: 161, parents: ownFirst(below, author), commitVotes })),
+      1000,
+    );
+    return machine.lastCommit.index;
+  });
+  assert.deepEqual(reached, [limits.commitVotesMax, 100]);
+});
