@@ -144,8 +144,8 @@ export class Intake {
     if (!this.#stateTransfer.settleRequest(peer)) return yield fault("NOT_ASKED");
     const last = this.#dag.lastCommit;
     const commits = range.commits.filter(({ commit }) => commit.index > last.index);
-    // The response is empty, or this host has made its commits in the meantime.
-    if (commits.length === 0) return this.#stateTransfer.onResponse(peer, last.index);
+    // The response is empty, or this host has meanwhile made the commits that came with blocks.
+    if (commits[0]?.blocks === undefined) return this.#stateTransfer.onResponse(peer, last.index);
     const verified = verifyCommitRange({ ...range, commits }, last, this.#context);
     if (!verified.ok) {
       this.#stateTransfer.onResponse(peer, last.index);

@@ -418,7 +418,6 @@ export class DagMachine {
       const isOwn = block.ref.author === this.#self;
       this.#add(block, 0, isOwn ? block.segments.map((segment) => ({ ticket: 0, segment })) : []);
       this.#votes.observe(block);
-      if (isOwn) this.#proposer?.recoverOwn(block);
     }
     for (const commit of commits) this.#ordering.recoverOrdered(commit);
     this.#effects = [];

@@ -190,12 +190,6 @@ export class Proposer {
     return isUnknown;
   }
 
-  recoverOwn(block: VerifiedBlock): void {
-    this.noticeOwn(block.ref.round);
-    this.learnOwn(block.ref);
-    for (const parent of block.header.parents) this.#included.set(parent.author, parent.round);
-  }
-
   /** Records an own block that is in the graph. The next block builds on the newest of them. */
   learnOwn(ref: Ref): void {
     assert(ref.author === this.#deps.signer.author, "a writer builds on its own blocks");

@@ -14,7 +14,7 @@ const missingMax = 4 * limits.fetchRefsMax;
 
 /**
  * Holds suspended blocks: those whose parents are still missing (`dag.md` §5). Every block is charged to the peers that
- * caused it (pitfalls 1, 4, 29, 37c). An unsolicited block is charged to its sender, together with everything fetched
+ * caused it (pitfalls 1, 4, 29, 37c). A block is always charged to its author, together with everything fetched
  * to complete it. A block that an honest writer needs is charged to that writer, regardless of its author, so junk from
  * its author cannot push it out. A full quota evicts its highest rounds first: they depend on the lower ones, so the
  * history of an honest writer always makes progress from below.
@@ -201,8 +201,7 @@ export class SuspendedBlocks {
         if (!this.#blocks.has(parentKey)) newlyMissing.push(ref);
       }
     }
-    const causes = this.#causesOf(key);
-    if (causes.size === 0) causes.add(block.ref.author);
+    const causes = this.#causesOf(key).add(block.ref.author);
     this.#charge(suspended, causes);
     for (const cause of causes) this.#enforceQuota(cause);
     assert(this.#quotas.fullness <= 1, "every quota is within its bound");

@@ -3,13 +3,17 @@ import { test } from "node:test";
 import { Author, defined } from "../../../src/core/base/index.ts";
 import type { CertifiedCommit } from "../../../src/core/dag/commit-range.ts";
 import { commitDigest, refKey } from "../../../src/core/dag/index.ts";
+import { encodeDagMessage } from "../../../src/core/dag/messages.ts";
+import { DagParticipant } from "../../../src/core/dag/participant.ts";
 import {
+  authorsOf,
   configOf,
   freshRecovery,
   machineOf,
+  released,
   votingRounds,
 } from "../../support/consensus/dag-forge.ts";
-import { ruleOf } from "../../support/consensus/dag-world.ts";
+import { fakeVerifier, ruleOf } from "../../support/consensus/dag-world.ts";
 
 test("a writer restored from an old disk signs nothing during state transfer", () => {
   const config = configOf(ruleOf("three", 4, 1));
@@ -59,4 +63,45 @@ test("a writer that may sign only a later round asks for it, also without payloa
       .some(({ type }) => type === "needs-round"),
   );
   assert.deepEqual(asks, [false, true]);
+});
+
+test("after a restart, a writer builds on its newest block in the log", () => {
+  const config = configOf(ruleOf("three", 4, 1));
+  const blocks = votingRounds(config, 5).flat();
+  const machine = machineOf(config, 3, { ...freshRecovery, blocks, signedRound: 5 });
+  machine.step({ type: "reachable", authors: authorsOf([0, 1, 2]) }, 1000);
+  const [next] = released(machine.step({ type: "nudge" }, 2000));
+  assert.deepEqual(next?.header.parents[0], blocks.at(-1)?.ref);
+});
+
+test("crash recovery never ends for a writer that has left its group", () => {
+  const config = configOf(ruleOf("three", 4, 1));
+  const nothing = {
+    fromRound: 0,
+    lastCommit: 0,
+    recipientNewest: undefined,
+    senderNewest: undefined,
+  };
+  const frame = encodeDagMessage({ type: "hello", group: config.group, epoch: 0, ...nothing });
+  const isRecovered = [false, true].map((hasLeft) => {
+    const participant = new DagParticipant(config, {
+      author: Author(3),
+      sign: () => assert.fail(),
+      verifier: fakeVerifier,
+      pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
+      records: [],
+      guard: 0,
+      maySign: false,
+      hasLeft,
+      seed: 1,
+    });
+    participant.step({ type: "start" }, 1000);
+    for (const peer of authorsOf([0, 1, 2])) {
+      participant.step({ type: "peer-up", peer }, 1000);
+      participant.step({ type: "message", peer, frame }, 1000);
+    }
+    participant.look(1000);
+    return participant.isCurrent;
+  });
+  assert.deepEqual(isRecovered, [true, false]);
 });

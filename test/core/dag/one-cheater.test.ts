@@ -3,7 +3,9 @@ import { describe, test } from "node:test";
 import { encodeMessage } from "../../../sim/index.ts";
 import { Inbox } from "../../../src/app/host/loop/inbox.ts";
 import { Author, Digest, limits, Round } from "../../../src/core/base/index.ts";
+import { encode } from "../../../src/core/codec/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
+import { readPayload } from "../../../src/core/consensus/segment.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { CommitVotes } from "../../../src/core/dag/commit-votes.ts";
 import { createEntry, type Entry } from "../../../src/core/dag/entry.ts";
@@ -438,4 +440,24 @@ test("a quota counts the decoded segments of a suspended block", () => {
   const block = { wire: new Uint8Array(1), segments: Array(limits.segmentsMax) };
   quotas.charge({ block, causes: new Set() } as never, new Set([Author(0)]));
   assert.ok(quotas.fullness > 1);
+});
+
+test("most of a burst of small requests is dropped", () => {
+  const driven = new Driven(0).meet();
+  for (let i = 0; i < 100; i++) driven.hear(3, { type: "nudge" });
+  assert.deepEqual(driven.drops, Array(100 - 32).fill("TOO_OFTEN"));
+});
+
+test("decoding a payload stops after as many items as a valid one has", () => {
+  const read = readPayload(encode(Array(4 * limits.segmentsMax + 1).fill(0)));
+  assert.equal(read.ok || read.error.code, "TOO_MANY_ITEMS");
+});
+
+test("a cheater that names an honest block first cannot evict it with junk", () => {
+  const suspended = new SuspendedBlocks(4, () => undefined);
+  const honest = junk(1, 100);
+  suspended.advertise([honest.ref], Author(3));
+  const flood = Array.from({ length: 2 * limits.suspendedBlocksMax }, () => junk(3, 10));
+  for (const block of [honest, ...flood]) suspended.suspend(block, block.header.parents);
+  assert.ok(suspended.has(refKey(honest.ref)));
 });

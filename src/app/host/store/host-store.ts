@@ -398,15 +398,13 @@ export class HostStore {
     )) {
       const record = this.#unwrapRecord(protocol.readRecord(logged.type, logged.bytes));
       if (record === undefined) break;
-      const { batch, ...withoutBatch } = record;
-      const isExecuted = batch !== undefined && batch.index <= executed;
-      if (batch !== undefined && !isExecuted) {
+      const { batch } = record;
+      if (batch !== undefined && batch.index > executed) {
         // If the state was lost or rewound, the log may skip batches. This host then requests the next ones from peers.
         if (batch.index !== last + 1) break;
         last = batch.index;
       }
-      // Parts of an executed batch may be logged before the position where reading began.
-      this.#index.add(isExecuted ? withoutBatch : record, logged.position);
+      this.#index.add(record, logged.position, executed);
       records.push(record);
     }
     this.#recoveredUntil = last;

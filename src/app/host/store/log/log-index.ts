@@ -33,6 +33,9 @@ export class LogIndex {
   /** Bound: the batches of one loop iteration, which writes them to the state store when it ends. */
   #entries: [string, Uint8Array][] = [];
 
+  /** The record of a writer's newest batch. A restart needs it, even if all its parts are far below the horizon. */
+  #lastBatch: Position | undefined;
+
   constructor(state: StateStore) {
     this.#scope = { state, epoch: 0 };
   }
@@ -42,15 +45,18 @@ export class LogIndex {
     this.#scope = { ...this.#scope, epoch };
   }
 
-  /** Indexes a record. Throws STORAGE_LOG_CORRUPT if it completes a batch of which the log lacks a part. */
-  add({ name, batch }: LogRecord, position: Position): void {
+  /** Indexes a record. Throws STORAGE_LOG_CORRUPT if it completes a batch after `executed` of which the log lacks a part. */
+  add({ name, batch }: LogRecord, position: Position, executed = 0): void {
     if (name !== undefined) {
       const records = this.#rounds.get(name.place) ?? new Map<string, NamedPosition>();
       // PBFT logs a batch when it is proposed and when it is accepted. A restart needs what lies between.
       if (!records.has(recordKey(name))) records.set(recordKey(name), { name, position });
       this.#rounds.set(name.place, records);
     }
-    if (batch !== undefined) this.#addBatch(batch, position);
+    if (batch === undefined) return;
+    this.#lastBatch = position;
+    // Parts of an executed batch may be logged before the position where reading began.
+    if (batch.index > executed) this.#addBatch(batch, position);
   }
 
   #addBatch({ index, parts }: NonNullable<LogRecord["batch"]>, record: Position): void {
@@ -95,6 +101,7 @@ export class LogIndex {
   }): readonly [string, Uint8Array][] {
     const firstUnexecuted = this.#unexecuted.findIndex(({ index }) => index > options.executed);
     this.#unexecuted.splice(0, firstUnexecuted < 0 ? this.#unexecuted.length : firstUnexecuted);
+    if (!options.isServing) this.#lastBatch = undefined;
     const entries = this.#entries;
     this.#entries = [];
     for (const [round, records] of this.#rounds) {
@@ -107,9 +114,10 @@ export class LogIndex {
 
   /** Returns the first log position that a restart needs; `end` if it needs none. */
   replayFrom(end: Position): Position {
-    const from = this.#oldest() ?? end;
-    const [unexecuted] = this.#unexecuted;
-    return unexecuted !== undefined && isBefore(unexecuted.from, from) ? unexecuted.from : from;
+    let from = end;
+    for (const needed of [this.#oldest(), this.#unexecuted[0]?.from, this.#lastBatch])
+      if (needed !== undefined && isBefore(needed, from)) from = needed;
+    return from;
   }
 
   /** Both maps are in log order, so the first record is the oldest. */
