@@ -223,7 +223,7 @@ async function redOf(files) {
     files.length === 1 ? 150_000 : 600_000,
   );
   for await (const line of createInterface({ input: child.stdout }))
-    if (red === undefined && /^\s*not ok/.test(line) && !/\.test\.js/.test(line))
+    if (red === undefined && /^\s*not ok/.test(line))
       stop(line.replace(/^\s*not ok \d+ - /, "").slice(0, 90));
   clearTimeout(timer);
   return red;

@@ -258,4 +258,18 @@ export const broadcastMutants = [
     says: "stalls: writers without certificates never meet",
     test: "core/dag/long-stall",
   },
+  {
+    file: "app/host/store/log/log-index.js",
+    find: "this.#lastBatch = position;",
+    put: "",
+    says: "stalls: a restart forgets a commit that was cut short",
+    test: "sim/one-cheater",
+  },
+  {
+    file: "core/dag/suspended-blocks.js",
+    find: "this.#causesOf(key).add(block.ref.author);",
+    put: "this.#causesOf(key); if (causes.size === 0) causes.add(block.ref.author);",
+    says: "whoever names a block first can evict it",
+    test: "core/dag/one-cheater",
+  },
 ];

@@ -89,6 +89,7 @@ export const clientMutants = [
     find: "await guard.check(comparison);",
     put: "",
     says: "watching: another command's change is undone",
+    isBundled: true,
     test: "system/hosts/serve",
   },
   {
@@ -96,6 +97,7 @@ export const clientMutants = [
     find: "(isOpen ||",
     put: "(",
     says: "watching: an open file is published",
+    isBundled: true,
     test: "system/hosts/serve",
   },
 ];

@@ -59,5 +59,6 @@ export const durabilityMutants = [
     find: "return this.nth(child.root, index - before);",
     put: "return this.nth(child.root, 0);",
     says: "copies: some files of a large directory are never audited",
+    test: "core/durability/durability",
   },
 ];

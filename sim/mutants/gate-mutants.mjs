@@ -609,7 +609,7 @@ export const gateMutants = [
     find: "listed.length > 0 || responses.length >= threshold",
     put: "true",
     says: "an outage looks like an empty list of embargoes",
-    test: "walk/secrets",
+    test: "app/embargo/embargo-parts",
   },
   {
     file: "app/host/embargo/embargo-decryptor.js",

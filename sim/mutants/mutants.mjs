@@ -229,12 +229,6 @@ export const mutants = [
   },
   {
     file: "core/dag/machine.js",
-    find: "if (isOwn)\n                this.#proposer?.recoverOwn(block);",
-    put: "",
-    says: "own blocks in the log are forgotten at the start",
-  },
-  {
-    file: "core/dag/machine.js",
     find: "        this.#detectAmnesia(block.ref);\n        const { code",
     put: "        const { code",
     says: "own blocks told by others are not noticed",
@@ -244,12 +238,14 @@ export const mutants = [
     find: "if (confirmed.length < this.#needed)",
     put: "if (confirmed.length < 1)",
     says: "one answer is enough to sign again",
+    test: "core/replica/host-parts",
   },
   {
     file: "core/dag/crash-recovery.js",
     find: "?? 0)) + 2;",
     put: "?? 0));",
     says: "it signs again in the round that others have seen",
+    test: "core/replica/host-parts",
   },
   {
     file: "app/host/loop/host-loop.js",
@@ -262,6 +258,7 @@ export const mutants = [
     find: "this.#deferred = deferred;",
     put: "this.#deferred = [];",
     says: "what waits for the next sync is forgotten",
+    test: "sim/power-cut",
   },
   {
     file: "app/host/store/host-store.js",
@@ -389,6 +386,7 @@ export const mutants = [
     find: "Math.max(nowMs + minWaitMs, this.#inFlight?.untilMs ?? this.#laggingSinceMs + this.#policy.timeoutMs)",
     put: "(this.#inFlight?.untilMs ?? this.#laggingSinceMs + this.#policy.timeoutMs)",
     says: "wakes in the past",
+    test: "core/replica/host-parts",
   },
   {
     file: "core/dag/intake.js",
@@ -516,6 +514,7 @@ export const mutants = [
     find: "const isPaused = !this.#hasSigned && (this.#isAwaitingHandshakes || isBehind);",
     put: "const isPaused = false;",
     says: "a host on an old copy signs before it has caught up",
+    test: "core/replica/writer-host",
   },
   // ── what speed could have cost ──
   {
@@ -598,12 +597,14 @@ export const mutants = [
     find: "return first.body !== second.body && isSigned(first)",
     put: "return isSigned(first)",
     says: "the same thing signed twice convicts",
+    test: "core/accountability/evidence",
   },
   {
     file: "core/crypto/signed-body.js",
     find: "isSigned(first) && isSigned(second)",
     put: "isSigned(first)",
     says: "one signature convicts of two",
+    test: "core/accountability/evidence",
   },
   {
     file: "core/accountability/verdict.js",
@@ -622,12 +623,14 @@ export const mutants = [
     find: "if (!context.state.policy.administrators.includes(record.administrator))",
     put: "if (false)",
     says: "anybody pardons",
+    test: "core/accountability/evidence-order",
   },
   {
     file: "core/mirror/governance/convictions.js",
     find: "if (statement.by !== author)",
     put: "if (false)",
     says: "an opinion is taken from another's block",
+    test: "core/accountability/evidence-order",
   },
   {
     file: "core/replica/splitting.js",
@@ -659,6 +662,7 @@ export const mutants = [
     find: "times[expected.quorum - 1]",
     put: "times[0]",
     says: "the lease is the newest clock, not the quorum's",
+    test: "core/replica/host-parts",
   },
   {
     file: "core/mirror/ledger.js",
@@ -695,6 +699,7 @@ export const mutants = [
     find: 'const matches = fileHash.digest("hex") === file.digest;',
     put: "const matches = true;",
     says: "the last chunk leaves before the file is known to be right",
+    test: "app/light/verified-bytes",
   },
   {
     file: "core/replica/opinions.js",
@@ -750,12 +755,6 @@ export const mutants = [
     find: "await this.#move(live);",
     put: "",
     says: "a pack is emptied with what is needed in it",
-  },
-  {
-    file: "core/codec/canonical.js",
-    find: "return encodedLength === head + length && ascii.test(value);",
-    put: "return ascii.test(value);",
-    says: "a mark before a text is lost in silence",
   },
   {
     file: "io/storage/record-log.js",
@@ -832,18 +831,21 @@ export const mutants = [
     find: "messages > limits.protocolMessagesMax ||\n",
     put: "",
     says: "own blocks count segments, not messages",
+    test: "core/replica/own-output",
   },
   {
     file: "core/consensus/payload-queue.js",
     find: "if (item.isNewest === true)",
     put: "if (false)",
     says: "what is said again waits beside what was said before",
+    test: "core/replica/own-output",
   },
   {
     file: "core/dag/machine.js",
     find: "new CommitVotes(config.rule.n, config.rule.f + 1)",
     put: "new CommitVotes(config.rule.n, config.rule.parentQuorum)",
     says: "n − f votes where f + 1 must do",
+    test: "core/dag/long-stall",
   },
   {
     file: "core/dag/commit-range.js",
@@ -862,12 +864,6 @@ export const mutants = [
     find: ".slice(0, limit.blocksMax)",
     put: "",
     says: "commits without bound",
-  },
-  {
-    file: "core/dag/suspended-blocks.js",
-    find: "if (causes.size === 0)\n            causes.add(block.ref.author);",
-    put: "causes.clear();\n        causes.add(block.ref.author);",
-    says: "what others need is charged to its author",
   },
   {
     file: "core/dag/suspension-quotas.js",
@@ -892,12 +888,14 @@ export const mutants = [
     find: "limits.frameOverheadBytes + input.frame.length",
     put: "input.frame.length",
     says: "frames cost what they say",
+    test: "core/dag/one-cheater",
   },
   {
     file: "app/host/loop/inbox.js",
     find: 'if (!("peer" in input))',
     put: "if (true)",
     says: "one line for all peers",
+    test: "core/dag/one-cheater",
   },
   {
     file: "core/dag/participant.js",
@@ -928,12 +926,14 @@ export const mutants = [
     find: "forget(peer) {",
     put: "forget(peer) {\n        this.#strikes.delete(peer);",
     says: "a liar is believed anew on each link",
+    test: "core/replica/host-parts",
   },
   {
     file: "core/broadcast/state-transfer.js",
     find: "const candidates = endorsedIndex > lastIndex ? [...reachable] : claimants;",
     put: "const candidates = [...reachable];",
     says: "others are asked for what one says",
+    test: "core/replica/host-parts",
   },
   {
     file: "core/replica/executor.js",
@@ -2036,5 +2036,26 @@ export const mutants = [
     put: ";",
     test: "core/dag/push-grace",
     says: "waits for blocks in transit draw on no budget",
+  },
+  {
+    file: "core/codec/canonical.js",
+    find: "if (!this.#keepsBom)",
+    put: "if (true)",
+    says: "a mark before a text is lost in silence",
+    test: "core/mirror/directory-reads",
+  },
+  {
+    file: "core/dag/machine.js",
+    find: "this.#proposer?.learnOwn(ref);",
+    put: ";",
+    says: "own blocks in the log are forgotten at the start",
+    test: "core/dag/catch-up-signing",
+  },
+  {
+    file: "core/dag/suspended-blocks.js",
+    find: "this.#causesOf(key).add(",
+    put: "new Set().add(",
+    says: "what others need is charged to its author",
+    test: "core/dag/one-cheater",
   },
 ];

@@ -29,6 +29,7 @@ export const registerMutants = [
     find: "if (isGuess && !isLater(at, current))",
     put: "if (false)",
     says: "registers: a guessed time may be older than that of the stored value",
+    test: "app/registers/register-attacks",
   },
   {
     file: "core/register/server.js",
@@ -113,6 +114,7 @@ export const registerMutants = [
     find: ".sort(compareText);",
     put: ".sort((a, b) => compareText(b, a));",
     says: "registers: an inventory counts up to the end of its longest page, not of its shortest",
+    test: "app/registers/register-attacks",
   },
   {
     file: "app/client/registers/client.js",
@@ -179,12 +181,14 @@ export const registerMutants = [
     find: "equalBytes(open, encode(proposalValue(record)))",
     put: "true",
     says: "registers: a record with an invalid signature is stored",
+    test: "app/registers/register-attacks",
   },
   {
     file: "core/register/reading.js",
     find: "isSameCopy(other, copy)",
     put: "other.id === copy.id",
     says: "registers: a copy without its certificate is believed",
+    test: "app/registers/register-attacks",
   },
   {
     file: "app/client/registers/client.js",

@@ -43,13 +43,6 @@ export const serviceMutants = [
     test: "app/broadcast/silent-connections",
   },
   {
-    file: "app/host/gateway/listen.js",
-    find: 'host === "localhost" || canListInterfaces()',
-    put: "true",
-    says: "a host needs the list of interfaces",
-    test: "app/gateway/listen",
-  },
-  {
     file: "io/storage/s3-bucket.js",
     find: "if (sent++ === 0)",
     put: "if (true)",

@@ -263,4 +263,11 @@ export const walkMutants = [
     says: "stalls: a host without a certificate does not report dropped history",
     story: "that has dropped its history",
   },
+  {
+    file: "app/host/accountability/auditor.js",
+    find: "height === this.#deps.heads.servedHeight",
+    put: "true",
+    says: "an auditor misses content that it never had",
+    story: "collected before they joined",
+  },
 ];

@@ -696,6 +696,21 @@ const stories: readonly Story[] = [
       { name: "lose two writers, and refound at the second attempt", seed: 1016993628 },
     ],
   },
+  {
+    says: "new writers do not report content as lost that was collected before they joined",
+    consensus: "dag",
+    isSlow: true,
+    steps: [
+      { name: "hosts limit their retention", seed: 424105292 },
+      { name: "text is inserted into a large file", seed: 524825504 },
+      { name: "text is inserted into a large file", seed: 2 },
+      { name: "a directory is imported", seed: 707696482 },
+      "all hosts collect garbage",
+      { name: "lose two writers, and refound the network", seed: 59573791 },
+      "a quiet while",
+      "check the network",
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

@@ -6,6 +6,7 @@ import { mock, test } from "node:test";
 import { listEmbargoes } from "../../../src/app/client/publish/index.ts";
 import { OncePerCommit } from "../../../src/app/host/committee/once-per-commit.ts";
 import { ShareKeeper } from "../../../src/app/host/embargo/index.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 
 const row = {
   id: "a".repeat(64),
@@ -124,4 +125,14 @@ test("a message is submitted again only after a commit, or if submitting failed"
   for (const [i, commit] of [1, 1, 1, 2, 2].entries())
     submissions.submit("message", commit, () => calls.push(i) > 1);
   assert.deepEqual(calls, [0, 1, 3]);
+});
+
+test("one server's word is too little for an empty list of embargoes", async (t) => {
+  const trust = { network: { faults: { f: 1 } } } as Parameters<typeof listEmbargoes>[0];
+  const serve = (status: number) =>
+    serveFor(t, (_, response) => void response.writeHead(status).end('{"embargoes":[]}'));
+  const list = async (...statuses: number[]) =>
+    listEmbargoes(trust, await Promise.all(statuses.map(serve)));
+  assert.deepEqual(await list(200, 200, 500, 500), []);
+  await assert.rejects(list(200, 500, 500, 500), { code: "NO_SERVER" });
 });

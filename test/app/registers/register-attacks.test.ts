@@ -99,6 +99,28 @@ describe("a client's register operations while one of four servers lies", () => 
     }
   });
 
+  test("once a half-finished write was read, a read without its only holder returns it too", async () => {
+    const net = new RegisterServers();
+    const proposal = net.propose("alice", "x", 1, "half written");
+    net.ask(0, { kind: "write", record: net.record(proposal, net.consents(proposal, [0, 1, 2])) });
+    for (const away of [3, 0]) {
+      const client = clientOf(net, (author) => (author === away ? new Error("down") : undefined));
+      assert.equal(text((await client.read("x")).record), "half written");
+    }
+  });
+
+  test("a refusal without a reason costs no second attempt", async (t) => {
+    askLiarFirst(t);
+    const asked: number[] = [];
+    const refuse = isAbout("prepare", encodeRegisterState(undefined, undefined));
+    const client = clientOf(new RegisterServers(), (author, request) => {
+      if (request.kind === "prepare") asked.push(author);
+      return refuse(author, request);
+    });
+    await client.write("x", Buffer.from("v"), signer("alice"));
+    assert.deepEqual(asked.sort(), all);
+  });
+
   test("servers reject a record with a corrupted signature, and a valid one replaces it", () => {
     const net = new RegisterServers();
     writeAll(net, ["x", "old"]);
@@ -320,6 +342,18 @@ describe("the hand-over to a new committee while one old member lies", () => {
         high.id,
       );
     }
+  });
+
+  test("a member that stays fetches the writes that it missed, once another one is replaced", async (t) => {
+    const net = new RegisterServers();
+    const proposal = net.propose("alice", "x", 1, "missed");
+    const record = net.record(proposal, net.consents(proposal, [1, 2, 3]));
+    for (const author of [1, 2, 3]) net.ask(author, { kind: "write", record });
+    const hosts = new RegisterHosts(net);
+    t.after(() => hosts.stop());
+    await hosts.enter(net.network, all);
+    await hosts.enter(nextOf(net.network, [0, 1, 2, 4]), [...all, 4]);
+    await until(() => text(heldAt(hosts.stores[0], "x")) === "missed");
   });
 
   test("past records that the liar withholds come from the others", async () => {

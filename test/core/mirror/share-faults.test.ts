@@ -192,6 +192,21 @@ it("a false dealing cannot be replayed after its dealer's pardon", () => {
 });
 
 describe("a false signature share", () => {
+  it("excludes its sender from that signing before any conviction, in version 4", () => {
+    const world = withKey({ protocol: 4 });
+    writerOf(world, 1).lie = lying(jointLies["gives a wrong part"], world);
+    writerOf(world, 4).lie = () => undefined;
+    const payload = { kind: "messages", messages: [randomBytes(8)] } as const;
+    const isFound = (): boolean => world.events.some(({ type }) => type === "false-part");
+    for (let i = 0; i < 80 && !isFound(); i++) world.talk([{ key: "k", payload }], 1);
+    assert.deepEqual([isFound(), excluded(world)], [true, []]);
+    const commitments = [newNonces(1n, randomBytes).commitment];
+    const asks = [1, 2].map((sequence) =>
+      from(world, 1, { kind: "asks", payload, sequence, atMs: world.state.tsMs, commitments }),
+    );
+    assert.ok(asks.flatMap((ask) => codes(order(world, 1, ask))).includes("KNOWN_LIAR"));
+  });
+
   it("excludes its sender until a pardon, and again after it", whenAll, () => {
     const world = withKey();
     const culprit = writerOf(world, 1).node.publicKey;

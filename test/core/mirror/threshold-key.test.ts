@@ -147,9 +147,8 @@ describe("a threshold key", () => {
     const twist = lying(jointLies["deals a wrong share"], world);
     let dealt: Uint8Array | undefined;
     liar.lie = (word, what, writer) => {
-      const said = twist(word, what, writer);
-      if (what.startsWith("deal")) dealt = said;
-      return said;
+      if (what.startsWith("deal")) dealt = word;
+      return twist(word, what, writer);
     };
     world.change({ kind: "joint-key", name: "archive" });
     const isFound = (): boolean => world.events.some(({ type }) => type === "share-fault");

@@ -58,6 +58,16 @@ describe("an export after accidents", () => {
     assert.deepEqual(filesOf("records"), { a: "1" });
   });
 
+  test("the records of a web root are not used for another one in its place", async () => {
+    await publish("replaced", { a: "1" });
+    await run("replaced");
+    rmSync(at("www-replaced"), { recursive: true });
+    await run("replaced", { stateDirectory: at("state-other") });
+    rmSync(at("www-replaced/replaced/a"));
+    await run("replaced", { check: "none" });
+    assert.deepEqual(filesOf("replaced"), { a: "1" });
+  });
+
   test("a delayed export knows its directories without its records", async () => {
     await publish("owned", { a: "1" });
     const options = { trees: undefined, periodMs: 1 };

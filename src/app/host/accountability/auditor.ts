@@ -184,8 +184,9 @@ export class Auditor implements Service {
         chunks.push(chunk);
       return { digest, bytes: Buffer.concat(chunks), start, at };
     } catch {
-      // This host lacks the content itself. It fetches the blob and challenges no mirror for it.
-      this.#deps.content.repairs.request({ digest, size });
+      // This host lacks the content itself. That of a past height may have been dropped everywhere before it joined.
+      if (height === this.#deps.heads.servedHeight)
+        this.#deps.content.repairs.request({ digest, size });
       return undefined;
     }
   }
