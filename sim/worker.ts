@@ -32,7 +32,7 @@ async function runRegisterJob({ seed }: Job): Promise<SeedReport> {
 }
 
 async function runEpochJob({ seed, options }: Job): Promise<SeedReport> {
-  const outcome = await runEpochs(seed, options.consensus);
+  const outcome = await runEpochs(seed, options);
   const { violation: failure, simulatedMs, trace, acknowledged, drawn } = outcome;
   const reached = [...drawn].map((kind) => `epochs: ${kind}`);
   return { ...emptyReport, failure, simulatedMs, trace, messages: acknowledged, reached };

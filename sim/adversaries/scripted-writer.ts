@@ -1,6 +1,7 @@
 import { type Author, Author as authorOf, Digest, Round } from "../../src/core/base/index.ts";
 import { encodePayload } from "../../src/core/consensus/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
+import { blockTime } from "../../src/core/dag/abstention.ts";
 import {
   type Block,
   blockFromWire,
@@ -44,6 +45,8 @@ interface MisbehaviourCounter {
  * to probes and fetches, but never orders, cosigns or serves anything else. Its script decides who sees which block.
  */
 export class ScriptedWriter {
+  /** Decides in which rounds its blocks abstain. Otherwise its clock does. */
+  abstainsIn: ((round: number) => boolean) | undefined;
   readonly #writer: SimWriter;
   readonly #world: WorldContext;
   readonly #script: Script & MisbehaviourCounter;
@@ -185,12 +188,13 @@ export class ScriptedWriter {
     const direct = parents.filter((parent) => parent.round === round - 1).length;
     if (direct < config.rule.parentQuorum) return undefined;
     const payload = encodePayload([]);
+    const clockMs = this.#writer.wallMs();
     const header: Header = {
       group: config.group,
       epoch: config.epoch,
       author: this.#writer.author,
       round: Round(round),
-      tsMs: this.#writer.wallMs(),
+      tsMs: this.abstainsIn ? blockTime(clockMs, this.abstainsIn(round)) : clockMs,
       parents,
       payload: { digest: sha256(payload), bytes: payload.length, segments: 0 },
       commitVotes,

@@ -1,4 +1,4 @@
-import { Prng } from "../../src/core/base/index.ts";
+import { Prng, protocolVersions } from "../../src/core/base/index.ts";
 import type { FaultBudget } from "../../src/core/consensus/index.ts";
 import { commitRule, type RuleName } from "../../src/core/dag/index.ts";
 import { lies } from "../adversaries/lies.ts";
@@ -119,6 +119,7 @@ export interface Plan {
   readonly seed: number;
   readonly n: number;
   readonly consensus: ConsensusName;
+  readonly protocol: number;
   /** Commit rule of the DAG, and the fault budget of every algorithm. */
   readonly rule: { readonly name: RuleName; readonly budget: FaultBudget };
   readonly leaders: number;
@@ -211,13 +212,21 @@ export interface PlanOptions {
   readonly registers?: true;
   /** The DAG by default. */
   readonly consensus?: ConsensusName;
+  readonly protocol?: number;
+}
+
+/** Three seeds of four run the newest protocol version, and the others an earlier one. */
+export function protocolForSeed(seed: number): number {
+  const random = new Prng(seed ^ 0x9707);
+  const { oldest, newest } = protocolVersions;
+  return random.chance(0.75) ? newest : oldest + random.below(newest - oldest);
 }
 
 /** Draws a plan from a seed. `options` fix parts of it. */
 export function planOf(seed: number, options: PlanOptions = {}): Plan {
   const random = new Prng(seed);
   const drawn = pick(random, drawnSizes);
-  const { consensus = "dag" } = options;
+  const { consensus = "dag", protocol = protocolForSeed(seed) } = options;
   // Half of the seeds with one writer get three.
   const isThree = drawn === 1 && consensus === "dag" && new Prng(seed ^ 0x333).chance(0.5);
   const n = options.n ?? (isThree ? 3 : drawn);
@@ -247,6 +256,7 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
     seed,
     n,
     consensus,
+    protocol,
     rule,
     leaders: 1 + random.below(Math.min(n, 4)),
     readers,
@@ -337,7 +347,7 @@ export function describePlan(plan: Plan): string {
   const dishonest = [...liars].map(([reader, name]) => `r${reader} ${name}`);
   const { f, c, k } = rule.budget;
   return [
-    `${n} writers (${plan.consensus === "dag" ? rule.name : plan.consensus}, f=${f}${c + k > 0 ? ` c=${c} k=${k}` : ""}), ${readers} readers`,
+    `${n} writers (${plan.consensus === "dag" ? rule.name : plan.consensus}, f=${f}${c + k > 0 ? ` c=${c} k=${k}` : ""}), ${readers} readers, protocol ${plan.protocol}`,
     writers.length + dishonest.length === 0
       ? "all hosts are honest"
       : [...writers, ...dishonest].join(", "),

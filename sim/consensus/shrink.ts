@@ -42,6 +42,7 @@ export function commandOf(plan: Pick<Plan, "seed">, options: PlanOptions): strin
   if (options.epochs === true) parts.push("--epochs");
   if (options.registers === true) parts.push("--registers");
   if (options.consensus !== undefined) parts.push(`--consensus ${options.consensus}`);
+  if (options.protocol !== undefined) parts.push(`--protocol ${options.protocol}`);
   if (options.n !== undefined) parts.push(`--writers ${options.n}`);
   if (options.adversary !== undefined) parts.push(`--adversary ${options.adversary}`);
   if (options.stormMs !== undefined) parts.push(`--storm ${options.stormMs / 1000}`);

@@ -85,6 +85,7 @@ export class World implements WorldContext {
       {
         name: `sim ${plan.seed}`,
         timeMs: this.epochMs,
+        protocol: plan.protocol,
         faults: plan.rule.budget,
         consensus: {
           algorithm: plan.consensus,

@@ -1,6 +1,7 @@
 import { Prng } from "../../src/core/base/index.ts";
 import { encodeReady, messageKinds } from "../../src/core/mirror/index.ts";
-import { type ConsensusName, consensusNames } from "../consensus/plan.ts";
+import type { PlanOptions } from "../consensus/plan.ts";
+import { type ConsensusName, consensusNames, protocolForSeed } from "../consensus/plan.ts";
 import { refoundLiveCommittee } from "./epoch-contest.ts";
 import { forgeWithOldKeys } from "./epoch-forger.ts";
 import type { EpochHost } from "./epoch-host.ts";
@@ -27,8 +28,11 @@ const convergeMs = 90_000;
  * Runs one seed. Hosts join, leave and are replaced, keys are rotated, and epochs end in quick succession, while hosts
  * crash at any step of the epoch change and the network partitions. Then all faults end, and the network must converge.
  */
-export async function runEpochs(seed: number, consensus?: ConsensusName): Promise<EpochOutcome> {
-  const run = new EpochRun(seed, consensus);
+export async function runEpochs(
+  seed: number,
+  { consensus, protocol }: PlanOptions = {},
+): Promise<EpochOutcome> {
+  const run = new EpochRun(seed, consensus, protocol);
   await run.runFaultPhase();
   await run.runHealedPhase();
   const { world, drawn } = run;
@@ -59,8 +63,8 @@ class EpochRun {
   #isBusy = true;
 
   /** `first` is the algorithm of the first epoch, by default drawn from the seed. */
-  constructor(seed: number, first = consensusForSeed(seed)) {
-    this.world = new EpochWorld(seed, { others: 7, consensus: first });
+  constructor(seed: number, first = consensusForSeed(seed), protocol = protocolForSeed(seed)) {
+    this.world = new EpochWorld(seed, { others: 7, consensus: first, protocol });
     this.drawn.add(`begins with ${first}`);
     this.#random = new Prng(seed ^ 0xe90c);
   }

@@ -1,5 +1,11 @@
 import { createHash } from "node:crypto";
-import { type Author, type Digest, defined, Prng } from "../../src/core/base/index.ts";
+import {
+  type Author,
+  type Digest,
+  defined,
+  Prng,
+  protocolVersions,
+} from "../../src/core/base/index.ts";
 import {
   type CommitteeChange,
   type EpochConfiguration,
@@ -88,7 +94,14 @@ export class EpochWorld implements EpochWorldContext {
       others = 4,
       lengthMs = 0,
       consensus = "dag",
-    }: { founders?: number; others?: number; lengthMs?: number; consensus?: ConsensusName } = {},
+      protocol = protocolVersions.newest,
+    }: {
+      protocol?: number;
+      founders?: number;
+      others?: number;
+      lengthMs?: number;
+      consensus?: ConsensusName;
+    } = {},
   ) {
     this.random = new Prng(seed);
     this.hosts = Array.from({ length: founders + others }, (_, i) => new EpochHost(this, `h${i}`));
@@ -96,6 +109,7 @@ export class EpochWorld implements EpochWorldContext {
       {
         name: `epochs ${seed}`,
         timeMs: startMs,
+        protocol,
         ...consensusFor(consensus, founders),
         writers: this.hosts.slice(0, founders).map(({ member }) => member),
         administrators: this.administrators.map(({ publicKey }) => publicKey),

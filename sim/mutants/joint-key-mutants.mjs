@@ -29,12 +29,14 @@ export const jointKeyMutants = [
     find: "excludedDealers(key, dealers, this.#view).includes(index)",
     put: "false",
     says: "joint key: a dealer that lied deals again",
+    test: "core/mirror/threshold-key",
   },
   {
     file: "core/mirror/threshold/signings.js",
     find: "signing.faulty.has(index) || ",
     put: "",
     says: "joint key: whoever gave a wrong part takes part again",
+    test: "core/mirror/share-faults",
   },
   {
     file: "core/mirror/threshold/signings.js",

@@ -908,12 +908,14 @@ export const mutants = [
     find: "smallRequestTypes.has(type)",
     put: "false",
     says: "small questions are answered as often as they come",
+    test: "core/dag/one-cheater",
   },
   {
     file: "core/dag/participant.js",
     find: "const minRound = this.#hasLeft ? undefined : ",
     put: "const minRound = ",
     says: "who has left a group may sign for it again",
+    test: "core/dag/catch-up-signing",
   },
   {
     file: "core/replica/replica.js",
@@ -952,12 +954,14 @@ export const mutants = [
     find: "count % limits.readerProofsPerWriterMax",
     put: "count",
     says: "proofs against readers without bound",
+    test: "core/accountability/evidence-order",
   },
   {
     file: "core/mirror/governance/convictions.js",
     find: "state.readerProofs.get(reporter) ?? 0",
     put: "[...state.readerProofs.values()].reduce((sum, writer) => sum + writer, 0)",
     says: "one room for all reporters of readers",
+    test: "core/accountability/evidence-order",
   },
   {
     file: "core/mirror/append.js",
@@ -976,6 +980,7 @@ export const mutants = [
     find: "this.#deps.leaderWait.missed(author, round, { areLinksFull });",
     put: ";",
     says: "who leaves out rounds is waited for each time",
+    test: "sim/one-cheater",
   },
   {
     file: "core/dag/pacing.js",
@@ -1025,6 +1030,7 @@ export const mutants = [
     find: 'read(payload, payloadShape, "payload", payloadItemsMax)',
     put: 'read(payload, payloadShape, "payload")',
     says: "a payload of any number of items is decoded",
+    test: "core/dag/one-cheater",
   },
   // ── publishers, strangers, sources, slow hosts ──
   {

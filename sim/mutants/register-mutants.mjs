@@ -11,6 +11,7 @@ export const registerMutants = [
     find: "next.epoch > this.completeBefore",
     put: "false",
     says: "registers: a writer that continues counts as one that missed nothing",
+    test: "app/registers/register-attacks",
   },
   {
     file: "core/register/server.js",
@@ -121,6 +122,7 @@ export const registerMutants = [
     find: "const isOnQuorum = record === undefined || holders.size >= quorum;",
     put: "const isOnQuorum = true;",
     says: "registers: no write-back",
+    test: "app/registers/register-attacks",
   },
   {
     file: "app/host/register-server/register-replica.js",
@@ -201,6 +203,7 @@ export const registerMutants = [
     find: "return isRecord || isOpen;",
     put: "return true;",
     says: "registers: a refusal needs no reason",
+    test: "app/registers/register-attacks",
   },
   {
     file: "app/host/register-server/inventory-scan.js",

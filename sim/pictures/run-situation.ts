@@ -88,7 +88,13 @@ class SimDriver implements SituationDriver {
 }
 
 function createWorld(situation: Situation): World {
-  const plan = planOf(situation.number, { n: 4, off: faultKinds, cheats: 0, readers: 0 });
+  const plan = planOf(situation.number, {
+    protocol: 1,
+    n: 4,
+    off: faultKinds,
+    cheats: 0,
+    readers: 0,
+  });
   const corrupt = new Map<number, string>();
   const rule = { name: "three", budget: { n: 4, f: 1, c: 0, k: 0 } } as const;
   const drawn = { ...plan, corrupt, rule, leaders: 4, losesQuorum: false, syncMs: 1 };

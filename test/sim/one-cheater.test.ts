@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { ScriptedWriter } from "../../sim/adversaries/scripted-writer.ts";
 import {
   type AdversaryName,
   Clients,
@@ -8,7 +9,7 @@ import {
   planOf,
   World,
 } from "../../sim/index.ts";
-import { limits, Prng } from "../../src/core/base/index.ts";
+import { limits, Prng, protocolVersions } from "../../src/core/base/index.ts";
 import { isLong } from "../support/scope.ts";
 
 /** Four writers, the last of which is Byzantine. The only other faults are those that the test causes. */
@@ -18,7 +19,13 @@ class Scenario {
   readonly liveness: Liveness;
 
   constructor(adversary: AdversaryName, seed: number) {
-    const plan = planOf(seed, { n: 4, adversary, off: faultKinds, readers: 1 });
+    const plan = planOf(seed, {
+      n: 4,
+      adversary,
+      off: faultKinds,
+      readers: 1,
+      protocol: protocolVersions.newest,
+    });
     const conditions = { ...plan.conditions, delayMs: 5 };
     const corrupt = new Map([[3, adversary]]);
     this.world = new World({
@@ -34,9 +41,9 @@ class Scenario {
     this.liveness = new Liveness(this.world);
   }
 
-  async start(): Promise<void> {
+  async start(everyMs = 120): Promise<void> {
     await this.world.start();
-    this.#clients.start(120, 600_000);
+    this.#clients.start(everyMs, 600_000);
   }
 
   async run(ms: number): Promise<void> {
@@ -148,3 +155,36 @@ test("false progress claims do not pause a writer that restarts in a busy networ
   await scenario.run(1400);
   assert.equal(writer.machine?.vitals.isPaused, false);
 });
+
+for (const [outcome, everyNth, smallLimits] of [
+  ["many commits at once", 3, { syncCommitsMax: 120 }],
+  ["a commit that is cut short", 1, { commitBlocksMax: 20, syncBytesMax: 1 }],
+] as const)
+  test(`a writer that missed a long stall, which ends in ${outcome}, restarts and completes the quorum`, async (t) => {
+    const usual = { ...limits };
+    t.after(() => Object.assign(limits, usual));
+    Object.assign(limits, smallLimits);
+    const scenario = new Scenario("abstainer", 51);
+    await scenario.start(2000);
+    await scenario.run(3000);
+    const { writers, scheduler, links } = scenario.world;
+    const [late = assert.fail(), , , { scripted } = assert.fail()] = writers;
+    assert.ok(scripted instanceof ScriptedWriter);
+    late.crash("kill");
+    scripted.abstainsIn = (round) => round % everyNth === 0;
+    await scenario.run(10_000);
+    const stalledAt = scenario.commitOf(1);
+    await scenario.run(140_000);
+    assert.equal(scenario.commitOf(1), stalledAt, "the order stalls");
+    scripted.abstainsIn = () => false;
+    await scenario.run(20_000);
+    scenario.stopAdversary();
+    void late.boot();
+    await scheduler.run(scheduler.nowMs + 20_000, () => scenario.commitOf(0) <= stalledAt);
+    for (const { author } of writers.slice(1)) links.ban(late.id, author, 3000);
+    await scenario.run(2900);
+    late.crash("kill");
+    void late.boot();
+    await scenario.run(20_000);
+    assert.ok((await scenario.orderedIn(20_000)) > 2, "three honest writers order too little");
+  });

@@ -22,6 +22,7 @@ import {
   Timeline,
 } from "../../../sim/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { protocolVersions } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
@@ -32,6 +33,7 @@ interface Options {
   readonly registers?: true;
   readonly scenario?: "flp";
   readonly consensus?: ConsensusName;
+  readonly protocol?: number;
   readonly writers?: number;
   readonly adversary?: string;
   readonly readers?: number;
@@ -68,6 +70,13 @@ const registersOption = new Option(
   "simulate registers, with clients, Byzantine writers and changing committees",
 ).conflicts([...seededOptions, "epochs", "consensus"]);
 
+const protocolOption = new Option(
+  "--protocol <N>",
+  "protocol version (default: chosen by the seed)",
+)
+  .argParser(protocolFlag)
+  .conflicts(["registers", "scenario"]);
+
 /** `smalti simulate`: runs the deterministic simulation for one seed, and prints what happened. */
 export function simulateCommand(program: Command): void {
   program
@@ -76,6 +85,7 @@ export function simulateCommand(program: Command): void {
     .option("--seed <S>", "seed that determines the execution", natural, 1)
     .addOption(epochsOption)
     .addOption(registersOption)
+    .addOption(protocolOption)
     .addOption(
       new Option(
         "--consensus <name>",
@@ -127,6 +137,12 @@ function writersFlag(text: string): number {
   return n;
 }
 
+function protocolFlag(text: string): number {
+  const [version, { oldest, newest }] = [natural(text), protocolVersions];
+  if (version >= oldest && version <= newest) return version;
+  throw new InvalidArgumentError(`Expected a version from ${oldest} to ${newest}.`);
+}
+
 function faultFlag(text: string): HostDiskFault {
   const [, name, host, step] = /^([a-z-]+)@([wr]\d+):(\d+)$/.exec(text) ?? [];
   const what = diskFaults.find((known) => known === name);
@@ -155,7 +171,17 @@ function troublesFlag(text: string): FaultKind[] {
 
 /** The parts of a plan that the options set. The seed determines the others. */
 function planOptions(options: Options): PlanOptions {
-  const { consensus, writers: n, adversary, off, storm, readers, cheats, fault } = options;
+  const {
+    consensus,
+    protocol,
+    writers: n,
+    adversary,
+    off,
+    storm,
+    readers,
+    cheats,
+    fault,
+  } = options;
   const applicable = adversariesAgainst(consensus ?? "dag");
   if (adversary !== undefined && !applicable.some((name) => name === adversary))
     throw new ConfigError(
@@ -163,7 +189,7 @@ function planOptions(options: Options): PlanOptions {
       `--adversary takes one of ${applicable.join(", ")} against ${consensus ?? "dag"}, not ${adversary}`,
     );
   const stormMs = storm === undefined ? undefined : storm * 1000;
-  const given = { consensus, n, adversary, off, readers, cheats, fault, stormMs };
+  const given = { consensus, protocol, n, adversary, off, readers, cheats, fault, stormMs };
   return Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
 }
 
@@ -186,8 +212,10 @@ async function simulateFlp({ consensus, timeline, output }: Options): Promise<vo
   );
 }
 
-async function simulateEpochs({ seed, consensus, output }: Options): Promise<void> {
-  const outcome = await runEpochs(seed, consensus);
+async function simulateEpochs(options: Options): Promise<void> {
+  const { seed, output } = options;
+  const fixed = planOptions(options);
+  const outcome = await runEpochs(seed, fixed);
   const { violation, simulatedMs, epochs, acknowledged, drawn, trace } = outcome;
   const result = { epochs, messages: acknowledged, trace, reached: [...drawn] };
   if (output === "json") printJson({ seed, simulatedMs, ...result, failure: violation ?? null });
@@ -203,9 +231,7 @@ async function simulateEpochs({ seed, consensus, output }: Options): Promise<voi
     else printLine(pc.red(`FAILED ${violation}`));
   }
   if (violation === undefined) return;
-  printStderr(
-    `repeat it with: ${commandOf({ seed }, { epochs: true, ...(consensus && { consensus }) })}`,
-  );
+  printStderr(`repeat it with: ${commandOf({ seed }, { epochs: true, ...fixed })}`);
   process.exitCode = exitCodes.verification;
 }
 
