@@ -767,6 +767,7 @@ export const mutants = [
     find: "index = (index + 1) % count;",
     put: "index = 0;",
     says: "a lent piece is written over while it is used",
+    test: "io/storage/blob-store",
   },
   {
     file: "app/host/gateway/files/stream-response.js",
@@ -1104,6 +1105,7 @@ export const mutants = [
     find: "mtimeMs <= expiredMs",
     put: "false",
     says: "unfinished uploads stay for ever",
+    test: "io/storage/blob-store",
   },
   {
     file: "io/storage/record-reader.js",
@@ -1178,6 +1180,7 @@ export const mutants = [
     find: "if (isRight)\n            convictSuspects(",
     put: "if (true)\n            convictSuspects(",
     says: "who is right beside a wrong list of chunks is a liar",
+    test: "app/light/verified-bytes",
   },
   {
     file: "app/host/sync/follow-response-cache.js",
@@ -1262,18 +1265,21 @@ export const mutants = [
     find: "queue.waiting.length > 0 || !this.#fits(queue, size)",
     put: "!this.#fits(queue, size)",
     says: "a small one passes the line",
+    test: "app/publishing/upload-quota",
   },
   {
     file: "app/shared/async/fair-queue.js",
     find: "queue.size === 0 || queue.size + size <= this.#sizeMax",
     put: "true",
     says: "there is no line",
+    test: "app/publishing/upload-quota",
   },
   {
     file: "app/shared/async/quota.js",
     find: "reserved > this.#max.own || ",
     put: "",
     says: "one cause takes all room",
+    test: "app/publishing/upload-quota",
   },
   {
     file: "app/host/publishing/upload-quota.js",
@@ -1286,6 +1292,7 @@ export const mutants = [
     find: "if (this.#waiting.length >= this.#waitingMax)",
     put: "if (false)",
     says: "nobody is told to come again",
+    test: "app/publishing/upload-quota",
   },
   {
     file: "app/host/gateway/limits/pipelines.js",
@@ -1304,6 +1311,7 @@ export const mutants = [
     find: "missing = await this.#missing(missing);",
     put: "",
     says: "what a publisher brings is not noticed",
+    test: "app/content/slow-sources",
   },
   {
     file: "io/storage/record-log.js",
@@ -1322,6 +1330,7 @@ export const mutants = [
     find: "Math.max(0, dag.decidedRound - limits.gcRounds)",
     put: "dag.decidedRound",
     says: "who stands still asks for what is not decided only",
+    test: "core/dag/long-stall",
   },
   {
     file: "core/mirror/update/pending-updates.js",
@@ -1371,6 +1380,7 @@ export const mutants = [
     find: "else\n            this.#stop.abort(notNeeded);",
     put: "",
     says: "a command that is done waits for a server that hangs",
+    test: "app/http/fan-out",
   },
   // ── the seam ──
   {
@@ -1378,6 +1388,7 @@ export const mutants = [
     find: "commit.index > after.index && commit.index <= last",
     put: "commit.index > after.index",
     says: "a range is taken beyond the batch that is known to be the last",
+    test: "core/consensus/conformance",
   },
   {
     file: "core/dag/protocol.js",
@@ -1688,6 +1699,7 @@ export const mutants = [
     find: "socket.read(0);",
     put: "",
     says: "a connection that is handed over loses its back-pressure",
+    test: "app/gateway/bare-requests",
   },
   {
     file: "app/host/gateway/files/bare-requests.js",
@@ -1700,6 +1712,7 @@ export const mutants = [
     find: "error: () => this.#socket.destroy(),",
     put: "",
     says: "a client's reset ends the host",
+    test: "app/gateway/bare-requests",
   },
   {
     file: "app/host/gateway/files/bare-requests.js",

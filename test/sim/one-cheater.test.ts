@@ -180,7 +180,12 @@ for (const [outcome, everyNth, smallLimits] of [
     await scenario.run(20_000);
     scenario.stopAdversary();
     void late.boot();
-    await scheduler.run(scheduler.nowMs + 20_000, () => scenario.commitOf(0) <= stalledAt);
+    // The commit that is cut short moves the horizon past all its blocks.
+    const isMidway = (): boolean =>
+      scenario.commitOf(0) > stalledAt &&
+      (everyNth > 1 || late.machine?.vitals.own["graphBlocks"] === 0);
+    await scheduler.run(scheduler.nowMs + 20_000, () => !isMidway());
+    assert.ok(isMidway(), "it catches up");
     for (const { author } of writers.slice(1)) links.ban(late.id, author, 3000);
     await scenario.run(2900);
     late.crash("kill");

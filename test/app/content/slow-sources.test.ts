@@ -368,3 +368,16 @@ test("a client on a slow link tries two servers, although each aborted response 
     missing.delete(digest);
   assert.deepEqual([missing.size, line.asked], [0, 3]);
 });
+
+test("a fetch without sources ends once the blob has arrived by an upload", {
+  timeout: 14_000,
+}, async (t) => {
+  const blobs = new SimBlobStore();
+  const sources = t.mock.fn((): string[] => []);
+  const fetcher = new BlobFetcher({ blobs, log: quiet, onBytes: () => undefined, sources });
+  t.after(() => fetcher.stop());
+  const fetched = fetcher.fetch([[digestOf(one), one.length]], {});
+  while (sources.mock.callCount() < 2) await turn();
+  await blobs.putSmall([{ digest: digestOf(one), bytes: one }]);
+  await assert.doesNotReject(fetched);
+});

@@ -26,3 +26,16 @@ test("busy servers are asked again, but one of them cannot delay the refusal of 
   assert.deepEqual(await run(["BUSY"]), [true, 2]);
   assert.deepEqual(await run(["BUSY", "NOT_FOUND", "GONE"]), [false, 3]);
 });
+
+test("the requests that are still open are aborted once enough hosts have responded", async () => {
+  let open: AbortSignal | undefined;
+  await fanOut({
+    selector: new OrderedSelector(["hangs", "responds"], { atOnce: 2, enough: 1 }),
+    request: (host, { signal }) =>
+      new Promise((respond) => {
+        if (host === "hangs") open = signal;
+        else respond(host);
+      }),
+  });
+  assert.equal(open?.aborted, true);
+});

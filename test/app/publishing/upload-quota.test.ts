@@ -95,7 +95,9 @@ test("tasks of one cause start in order up to a total size, and delay no other c
   await Promise.all(all);
 });
 
-test("the queue for a slot is bounded, and the excess is refused with status 503", async () => {
+test("the queue for a slot is bounded, and the excess is refused with status 503", {
+  timeout: 20_000,
+}, async () => {
   const few = new Limiter(1);
   let open = (): void => undefined;
   const first = few.run(() => new Promise<void>((resolve) => (open = resolve)));

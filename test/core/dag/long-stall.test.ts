@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { limits, Round } from "../../../src/core/base/index.ts";
+import { limits, Prng, Round } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { blockTime } from "../../../src/core/dag/abstention.ts";
 import { encodeCommit } from "../../../src/core/dag/commit.ts";
 import { commitDigest } from "../../../src/core/dag/index.ts";
+import { PeerRequests } from "../../../src/core/dag/peer-requests.ts";
 import {
   authorsOf,
   forge,
@@ -115,4 +116,19 @@ test("without a certificate a writer goes as far as f+1 others have voted", () =
     return machine.lastCommit.index;
   });
   assert.deepEqual(reached, [limits.commitVotesMax, 100]);
+});
+
+test("a stalled writer requests the inventory from its horizon on", () => {
+  const { config, honest } = cheaterWorld(70);
+  const machine = machineOf(config, 3);
+  for (const block of honest.flat()) machine.step(pushed(block), 1000);
+  machine.step({ type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from("x")]) }, 1000);
+  const requests = new PeerRequests(new Prng(1), 1);
+  const sent = [1000, 60_000].flatMap(
+    (nowMs) => requests.poll(machine, authorsOf([0]), nowMs).requests,
+  );
+  assert.deepEqual(
+    sent.map(({ message }) => message),
+    [{ type: "inventory-wanted", fromRound: machine.horizon }],
+  );
 });

@@ -100,11 +100,7 @@ describe("blob store", () => {
       let [at, before]: [number, Uint8Array] = [start, new Uint8Array(0)];
       const buffers = new Set<ArrayBufferLike>();
       for await (const piece of store.lend(digestOf(long), { start, end })) {
-        assert.deepEqual(
-          Buffer.from(before),
-          long.subarray(at - before.length, at),
-          "the previous piece",
-        );
+        assert.ok(long.subarray(at - before.length, at).equals(before), "the previous piece");
         assert.deepEqual(Buffer.from(piece), long.subarray(at, at + piece.length));
         before = piece;
         at += piece.length;
@@ -301,6 +297,26 @@ describe("blob store", () => {
     await utimes(join(partial, `${digest}.mallory`), old, old);
     await store.compact();
     assert.deepEqual(await readdir(partial), [], "an abandoned upload is deleted after a week");
+  });
+
+  test("a start removes the unfinished uploads that are older than a week", async () => {
+    const digest = digestOf(large);
+    const partial = join(directory, "blobs", "partial");
+    for (const [by, days] of [
+      ["recent", 6],
+      ["old", 8],
+    ] as const) {
+      await store.putLarge(
+        { digest, size: large.length, offset: 0, by },
+        pieces(large.subarray(0, 100)),
+      );
+      const then = new Date(Date.now() - days * 86_400_000);
+      await utimes(join(partial, `${digest}.${by}`), then, then);
+    }
+    await closeAll();
+    index = await openStateStore(join(directory, "state"));
+    store = await openBlobStore(join(directory, "blobs"), index);
+    assert.deepEqual(await readdir(partial), [`${digest}.recent`]);
   });
 
   test("a complete blob leaves nothing in `partial`, where foreign files may be", async () => {
