@@ -232,7 +232,7 @@ export const broadcastMutants = [
   },
   {
     file: "core/dag/ordering.js",
-    find: "this.awaitsCertificate ? 0 : this.#votedIndex",
+    find: "this.#awaitsCertificate ? 0 : this.#votedIndex",
     put: "this.#votedIndex",
     says: "stalls: lost commit votes are not repeated",
     test: "core/dag/long-stall",
@@ -271,5 +271,19 @@ export const broadcastMutants = [
     put: "this.#causesOf(key); if (causes.size === 0) causes.add(block.ref.author);",
     says: "whoever names a block first can evict it",
     test: "core/dag/one-cheater",
+  },
+  {
+    file: "core/dag/ordering.js",
+    find: "this.#waiting.at(-1)?.ref.round ?? ",
+    put: "",
+    says: "stalls: admitting blocks waits for a certificate",
+    test: "core/dag/long-stall",
+  },
+  {
+    file: "core/dag/ordering.js",
+    find: "this.#waiting.shift() === undefined",
+    put: "!void this.#waiting.shift()",
+    says: "stalls: an adopted commit has its successors decided twice",
+    test: "core/dag/long-stall",
   },
 ];

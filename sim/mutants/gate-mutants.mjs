@@ -102,7 +102,7 @@ export const gateMutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "state.decidedRound - stalledRounds(config.rule)",
+    find: "state.orderedRound - stalledRounds(config.rule)",
     put: "Infinity",
     says: "a writer that always abstains stops the order while another one is distant",
     test: "core/dag/abstention",

@@ -57,7 +57,7 @@ export class KnownBlocks {
    */
   inventory(fromRound: number): Ref[] {
     return this.#graph
-      .between(Math.max(fromRound, this.#ordering.horizon) - 1, Number.POSITIVE_INFINITY)
+      .between(Math.max(fromRound, this.#ordering.prunedRound) - 1, Number.POSITIVE_INFINITY)
       .slice(0, limits.inventoryRefsMax)
       .map(({ ref }) => ref);
   }

@@ -45,8 +45,8 @@ export class DagMachine {
   /** The blocks in memory, which peers may request. */
   readonly blocks: KnownBlocks;
   #isPaused = false;
-  /** Whether the graph may decide more than is ordered. */
-  #mayDecide = true;
+  /** Whether the graph has grown since the last decision. */
+  #hasGrown = true;
   /** The certificate with which this host last compared its own commits. */
   #compared: CommitCertificate | undefined;
   /** Bound: the effects of one input. */
@@ -97,6 +97,11 @@ export class DagMachine {
   }
 
   /** Blocks of this round and below are garbage-collected. */
+  get prunedRound(): number {
+    return this.#ordering.prunedRound;
+  }
+
+  /** No further block of this round or below is needed. */
   get horizon(): number {
     return this.#ordering.horizon;
   }
@@ -294,7 +299,7 @@ export class DagMachine {
     // Payload of a Byzantine writer justifies no round. That of a first twin does: the other twin is not known yet.
     const isByzantine = twin !== undefined || this.#proposer?.isConvicted(ref.author) === true;
     this.#ordering.trackPayload(entry, !isByzantine);
-    this.#mayDecide = true;
+    this.#hasGrown = true;
     this.#leaderWait.onBlock(ref.author, this.#clock.lateness(ref.round, monotonicMs));
     this.#clock.observe(ref.round, ref.author, monotonicMs);
     return entry;
@@ -303,10 +308,9 @@ export class DagMachine {
   /** Orders what the graph decides (§§8–9), and compares the order with the newest certificate (§11). */
   #order(monotonicMs: number): void {
     if (this.#ordering.violation !== undefined) return;
-    if (this.#mayDecide && !this.#ordering.awaitsCertificate) {
-      const outcome = this.#ordering.decide();
-      this.#mayDecide = this.#ordering.awaitsCertificate;
-      this.#applyOutcome(outcome, monotonicMs);
+    if (this.#hasGrown || this.#ordering.isCommitDue) {
+      this.#hasGrown = false;
+      this.#applyOutcome(this.#ordering.decide(), monotonicMs);
     }
     const { certified } = this.#votes;
     if (certified === this.#compared || this.#ordering.violation !== undefined) return;
@@ -314,14 +318,14 @@ export class DagMachine {
     if (certified !== undefined) this.#applyOutcome(this.#ordering.compare(certified), monotonicMs);
   }
 
-  #applyOutcome({ effects, lost, isPruned }: OrderingOutcome, monotonicMs: number): void {
+  #applyOutcome({ effects, lost, hasNewHorizon }: OrderingOutcome, monotonicMs: number): void {
     this.#effects.push(...effects);
     if (effects.some((effect) => effect.type === "accept" && effect.batch.payloads.length > 0))
       this.#proposer?.earnJoins();
     // Own blocks below the horizon are never ordered any more, so their payload is proposed again (pitfall 34).
     assert(lost.length === 0 || this.#proposer !== undefined, "only a writer loses payload");
     if (lost.length > 0) this.#queue.unshift(lost);
-    const released = isPruned ? this.#suspended.onHorizon(this.horizon) : [];
+    const released = hasNewHorizon ? this.#suspended.onHorizon(this.horizon) : [];
     this.#unsuspend(released, monotonicMs);
   }
 
@@ -332,7 +336,7 @@ export class DagMachine {
   }
 
   #onCertified({ commits, certificate }: CertifiedRange, monotonicMs: number): void {
-    this.#mayDecide = true;
+    this.#hasGrown = true;
     this.#votes.restartAt(certificate);
     for (const certified of commits) {
       if (certified.commit.index > this.#ordering.last.index) this.#adopt(certified, monotonicMs);
@@ -368,9 +372,15 @@ export class DagMachine {
       // A commit that was cut short can move the horizon past the parents of the current round.
       if (this.horizon > 0 && this.round <= this.horizon + 1) return;
       const isWanted = this.wantsRound;
-      const { hasPendingVote, decidedRound } = this.#ordering;
+      const { hasPendingVote, decidedRound, orderedRound } = this.#ordering;
       const proposal = proposer.next(
-        { isWanted, hasPendingVote, decidedRound, votes: () => this.#ordering.takeVotes() },
+        {
+          isWanted,
+          hasPendingVote,
+          decidedRound,
+          orderedRound,
+          votes: () => this.#ordering.takeVotes(),
+        },
         now,
       );
       if (proposal === undefined) return;

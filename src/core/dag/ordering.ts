@@ -1,6 +1,6 @@
 import { type Author, assert, type Digest, defined, limits } from "../base/index.ts";
 import type { AcceptedPayload, Submission } from "../consensus/index.ts";
-import { type CommitVote, type DagConfig, refKey } from "./block.ts";
+import { type CommitVote, type DagConfig, refKey, sameRef } from "./block.ts";
 import { type Commit, commitDigest, encodeCommit, genesisCommitDigest } from "./commit.ts";
 import type { CommitVotes } from "./commit-votes.ts";
 import { decideFrom } from "./decide.ts";
@@ -13,7 +13,7 @@ import { horizonAfter, linearize, medianTime } from "./linearize.ts";
 const digestsKept = 2000;
 assert(digestsKept >= limits.commitVotesMax, "the digests of all pending votes are kept");
 /**
- * Most commits that a host decides beyond its newest certificate. The end of a stall decides any number of slots at once,
+ * Most commits that a host makes beyond its newest certificate. The end of a stall decides any number of slots at once,
  * but a lagging host can fetch only commits that are near a certificate. One block can vote for all of them.
  */
 const uncertifiedMax = limits.commitVotesMax;
@@ -28,8 +28,7 @@ export interface OrderingOutcome {
   readonly effects: readonly DagEffect[];
   /** Own submissions whose blocks fell below the horizon unordered. They must be proposed again. */
   readonly lost: readonly Submission[];
-  /** Whether the horizon moved and removed blocks from the graph. */
-  readonly isPruned: boolean;
+  readonly hasNewHorizon: boolean;
 }
 
 /** Turns decisions into commits (`dag.md` §§8–9). The order grows only here. */
@@ -41,6 +40,8 @@ export class Ordering {
   readonly #digests = new Map<number, Digest>();
   /** The newest decided slot. */
   #cursor: SlotPosition = { round: 1, rank: -1 };
+  /** The committed leaders whose commits await a certificate, oldest first. Bound: the leader slots in the graph. */
+  readonly #waiting: Entry[] = [];
   #last: {
     readonly index: number;
     readonly digest: Digest;
@@ -58,7 +59,7 @@ export class Ordering {
    * This host's submissions in blocks that fell below the horizon. Bound: one call, which returns them to the queue.
    */
   #lost: Submission[] = [];
-  #isPruned = false;
+  #reportedHorizon = 0;
 
   constructor(config: DagConfig, graph: Graph<Entry>, votes: CommitVotes) {
     const { n, f, parentQuorum } = config.rule;
@@ -79,9 +80,22 @@ export class Ordering {
     return { index: this.#last.index, digest: this.#last.digest };
   }
 
-  /** Blocks of this round and below are never ordered any more. */
+  /**
+   * No further block of this round or below is needed. It follows the decisions, not the commits: certificates need
+   * new rounds, so admitting blocks must never wait for one.
+   */
   get horizon(): number {
+    return horizonAfter(this.#waiting.at(-1)?.ref.round ?? this.#last.round, this.#config.gcRounds);
+  }
+
+  /** The horizon of the last commit. Blocks up to this round have left the graph. */
+  get prunedRound(): number {
     return horizonAfter(this.#last.round, this.#config.gcRounds);
+  }
+
+  /** The round up to which all decisions have become commits. */
+  get orderedRound(): number {
+    return this.#waiting[0]?.ref.round ?? this.#cursor.round;
   }
 
   /** Round of the newest decided slot. */
@@ -103,14 +117,14 @@ export class Ordering {
    * Whether the next commit waits for votes on the earlier ones. A host may always go as far as an honest writer is, so
    * f+1 of them meet at one commit, even if a restart has lost their certificates.
    */
-  get awaitsCertificate(): boolean {
+  get #awaitsCertificate(): boolean {
     const certified = this.#votes.certified?.index ?? this.#config.commitsBefore ?? 0;
     return this.#last.index >= Math.max(certified + uncertifiedMax, this.#votes.endorsedIndex);
   }
 
   /** Whether ordered payload or the next commit needs this host's vote. That justifies a round, after a short delay. */
   get hasPendingVote(): boolean {
-    return this.#hasPendingPayloadVote || this.awaitsCertificate;
+    return this.#hasPendingPayloadVote || this.#awaitsCertificate;
   }
 
   /** Counts the payload of a block as open if it is worth another round. */
@@ -137,7 +151,7 @@ export class Ordering {
   /** Takes the commit votes for the next own block. They are repeated only while the order awaits a certificate. */
   takeVotes(): readonly CommitVote[] {
     const last = this.#last.index;
-    const voted = this.awaitsCertificate ? 0 : this.#votedIndex;
+    const voted = this.#awaitsCertificate ? 0 : this.#votedIndex;
     const votes: CommitVote[] = [];
     for (let index = Math.max(voted, last - limits.commitVotesMax) + 1; index <= last; index++) {
       const digest = this.#digests.get(index);
@@ -149,14 +163,18 @@ export class Ordering {
     return votes;
   }
 
-  /** Orders what the graph decides, until it {@link awaitsCertificate}. Idempotent. */
+  /** Whether {@link decide} would make a commit even without a new block. */
+  get isCommitDue(): boolean {
+    return this.#waiting.length > 0 && !this.#awaitsCertificate;
+  }
+
+  /** Decides all slots that it can, and makes their commits as far as certificates allow. Idempotent. */
   decide(): OrderingOutcome {
     const { rule, leadersPerRound } = this.#config;
     for (const decision of decideFrom(
       { graph: this.#graph, rule, leadersPerRound },
       this.#cursor,
     )) {
-      if (this.awaitsCertificate) break;
       if (decision.kind === "violation") {
         this.#halt(`slot ${decision.slot.round}/${decision.slot.author} has two committed blocks`);
         break;
@@ -164,9 +182,10 @@ export class Ordering {
       assert(isNextSlot(this.#cursor, decision.slot, leadersPerRound), "no slot is left out");
       // Skips move the cursor too; otherwise trailing ones would be decided again forever (pitfall 9).
       this.#cursor = decision.slot;
-      if (decision.kind === "commit") this.#deliver(decision.block);
-      if (this.#violation !== undefined) break;
+      if (decision.kind === "commit") this.#waiting.push(decision.block);
     }
+    while (this.isCommitDue && this.#violation === undefined)
+      this.#deliver(defined(this.#waiting.shift(), "a waiting leader"));
     return this.#outcome();
   }
 
@@ -176,8 +195,10 @@ export class Ordering {
       this.#halt(`the certified commit ${commit.index} does not continue this host's history`);
     } else if (new Set(ordered.filter((entry) => !entry.ordered)).size < ordered.length) {
       this.#halt(`the certified commit ${commit.index} orders a block twice`);
+    } else if (!sameRef(commit.leader, this.#waiting[0]?.ref ?? commit.leader)) {
+      this.#halt(`the certified commit ${commit.index} has another leader than this host decided`);
     } else {
-      this.#cursor = this.#slotOf(commit);
+      if (this.#waiting.shift() === undefined) this.#cursor = this.#slotOf(commit);
       this.#apply(commit, ordered);
     }
     return this.#outcome();
@@ -214,7 +235,7 @@ export class Ordering {
   /** Marks the blocks of a recovered commit as ordered. Those above the horizon must be in the graph. */
   recoverOrdered(commit: Commit): void {
     for (const ref of commit.blocks) {
-      if (ref.round <= this.horizon) continue;
+      if (ref.round <= this.prunedRound) continue;
       const entry = defined(
         this.#graph.get(refKey(ref)),
         "an ordered block above the horizon is in the log",
@@ -232,10 +253,11 @@ export class Ordering {
   /** Returns and resets what has changed since the last call. */
   #outcome(): OrderingOutcome {
     this.#assertInvariants();
-    const outcome = { effects: this.#effects, lost: this.#lost, isPruned: this.#isPruned };
+    const hasNewHorizon = this.horizon > this.#reportedHorizon;
+    const outcome = { effects: this.#effects, lost: this.#lost, hasNewHorizon };
     this.#effects = [];
     this.#lost = [];
-    this.#isPruned = false;
+    this.#reportedHorizon = this.horizon;
     return outcome;
   }
 
@@ -267,7 +289,7 @@ export class Ordering {
 
   #deliver(leader: Entry): void {
     const ordered = linearize(this.#graph, leader, {
-      horizon: this.horizon,
+      horizon: this.prunedRound,
       isOrdered: (key) => this.#graph.get(key)?.ordered === true,
       bytesOf: (entry) => entry.block.wire.length,
       blocksMax: limits.commitBlocksMax,
@@ -335,8 +357,7 @@ export class Ordering {
 
   /** Removes the blocks below the horizon. Collects own payload that was lost with them. */
   #prune(): void {
-    for (const entry of this.#graph.prune(this.horizon)) {
-      this.#isPruned = true;
+    for (const entry of this.#graph.prune(this.prunedRound)) {
       assert(!entry.ordered || !entry.isOpen, "ordered payload is closed");
       if (entry.ordered) continue;
       this.#close(entry);

@@ -121,7 +121,7 @@ export class DagParticipant implements Consensus {
 
   /** A restart needs no blocks of this round or below. */
   get horizon(): number {
-    return this.#dag.horizon;
+    return this.#dag.prunedRound;
   }
 
   recent({ place: round, digest }: RecordName): Uint8Array | undefined {

@@ -209,12 +209,13 @@ export class Proposer {
       readonly hasPendingVote: boolean;
       /** Round of the newest decided slot. */
       readonly decidedRound: number;
+      readonly orderedRound: number;
       readonly votes: () => readonly CommitVote[];
     },
     now: { monotonicMs: number; wallMs: number },
   ): Proposal | undefined {
     const { clock, config } = this.#deps;
-    this.#stalledFor = Math.max(0, clock.round - state.decidedRound - stalledRounds(config.rule));
+    this.#stalledFor = Math.max(0, clock.round - state.orderedRound - stalledRounds(config.rule));
     if (this.#stalledFor === 0) this.#stalledTimeouts = 0;
     const round = state.isWanted ? this.#nextRound(state.decidedRound) : clock.round;
     // Others may need this writer for their next quorum, so it does not wait for payload.

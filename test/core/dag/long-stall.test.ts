@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { limits, Prng, Round } from "../../../src/core/base/index.ts";
+import { Author, limits, Prng, Round } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { blockTime } from "../../../src/core/dag/abstention.ts";
 import { encodeCommit } from "../../../src/core/dag/commit.ts";
@@ -9,6 +9,7 @@ import { PeerRequests } from "../../../src/core/dag/peer-requests.ts";
 import {
   authorsOf,
   forge,
+  freshRecovery,
   machineOf,
   ownFirst,
   pushed,
@@ -77,7 +78,7 @@ test("without a certificate a writer stops ordering, and repeats its votes until
   );
   const vote = forge(config, { author: 0, round: 122, parents, commitVotes: [machine.lastCommit] });
   machine.step(pushed(vote), 90_000);
-  assert.ok(machine.decidedRound > 115);
+  assert.ok(machine.lastCommit.index > 85);
 });
 
 test("a writer proposes nothing on parents that a commit with a far leader has pruned", () => {
@@ -131,4 +132,37 @@ test("a stalled writer requests the inventory from its horizon on", () => {
     sent.map(({ message }) => message),
     [{ type: "inventory-wanted", fromRound: machine.horizon }],
   );
+});
+
+test("a writer that awaits a certificate admits the same blocks as one that has it", () => {
+  const { config, honest } = cheaterWorld(160);
+  const machine = machineOf(config, 0, { ...freshRecovery, maySign: false });
+  const below = (honest[149] ?? []).map(({ ref }) => ref);
+  const invented = { round: Round(100), author: Author(3), digest: config.group };
+  const block = forge(config, { author: 3, round: 151, parents: [invented, ...below] });
+  const isAdmitted = [[...honest.slice(0, 150).flat(), block], honest.slice(150).flat()].map(
+    (blocks) => {
+      for (const one of blocks) machine.step(pushed(one), 1000);
+      return machine.block(block.ref) !== undefined;
+    },
+  );
+  assert.deepEqual([isAdmitted, machine.lastCommit.index], [[false, true], limits.commitVotesMax]);
+});
+
+test("a writer that adopts some of its waiting commits makes the others as usual", () => {
+  const { config, honest } = cheaterWorld(120);
+  const [ahead, machine] = [machineOf(config, 3), machineOf(config, 3)];
+  for (const block of honest.flat())
+    for (const one of [ahead, machine]) one.step(pushed(block), 1000);
+  const certificate = { ...ahead.lastCommit, voters: [] };
+  const commits = ahead
+    .step({ type: "certified", commits: [], certificate }, 1000)
+    .flatMap((effect) => {
+      if (effect.type !== "persist-commit") return [];
+      const blocks = effect.commit.blocks.flatMap((ref) => machine.block(ref) ?? []);
+      return [{ ...effect, digest: commitDigest(effect.bytes), blocks }];
+    });
+  assert.ok(commits.length > 10);
+  machine.step({ type: "certified", commits: commits.slice(0, 5), certificate }, 1000);
+  assert.deepEqual(machine.lastCommit, ahead.lastCommit);
 });
