@@ -1,11 +1,11 @@
 import { type Author, Author as authorOf, Digest, Round } from "../../src/core/base/index.ts";
 import { encodePayload } from "../../src/core/consensus/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
-import { blockTime } from "../../src/core/dag/abstention.ts";
 import {
   type Block,
   blockFromWire,
   blockSigningBytes,
+  blockTime,
   type CommitVote,
   dagConfigOf,
   encodeHeader,

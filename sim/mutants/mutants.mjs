@@ -1395,6 +1395,7 @@ export const mutants = [
     find: "certificate.index === until?.index ? undefined : new DagCertificate(certificate)",
     put: "new DagCertificate(certificate)",
     says: "votes that nobody looked at are kept as a certificate",
+    test: "core/consensus/conformance",
   },
   {
     file: "core/dag/ordering.js",
@@ -1407,6 +1408,7 @@ export const mutants = [
     find: "deferred.records.push(...records);",
     put: "",
     says: "records that wait for company are lost",
+    test: "sim/epochs",
   },
   {
     file: "core/committee/genesis.js",
@@ -1504,42 +1506,49 @@ export const mutants = [
     find: "authorised.delete(key) && verifier.verify(key, message, signature)",
     put: "authorised.delete(key)",
     says: "a signature under a change is not verified",
+    test: "core/committee/membership",
   },
   {
     file: "core/mirror/governance/membership.js",
     find: "return isJoinRequestSigned(group, change.join, verifier);",
     put: "return true;",
     says: "a host is let in without its own keys",
+    test: "core/committee/membership",
   },
   {
     file: "core/replica/executor.js",
     find: "if (this.isOver)\n            return [];\n        // After a restart",
     put: "// After a restart",
     says: "what was ordered beyond the end of an epoch is executed",
+    test: "sim/epochs",
   },
   {
     file: "core/proof/epoch-hop.js",
     find: "decodedLeaf.value.configuration === configurationDigest(configuration)",
     put: "true",
     says: "a hop to another configuration than the log names",
+    test: "sim/epochs",
   },
   {
     file: "core/proof/epoch-hop.js",
     find: "if (epoch !== network.epoch)",
     put: "if (epoch < network.epoch - 1)",
     says: "a hop out of another epoch",
+    test: "sim/epochs",
   },
   {
     file: "core/proof/certified.js",
     find: "return size < end.size || (size === end.size && equalBytes(root, end.root));",
     put: "return true;",
     says: "an old committee goes on writing the log",
+    test: "sim/epochs",
   },
   {
     file: "core/crypto/checkpoint.js",
     find: "if (checkpoint.epoch !== expected.epoch)",
     put: "if (false)",
     says: "a checkpoint counts in every epoch",
+    test: "sim/epochs",
   },
   {
     file: "core/replica/outstanding.js",
@@ -1552,6 +1561,7 @@ export const mutants = [
     find: "convicted: new Set(writers.filter(({ nodeKey }) => convicted.has(nodeKey)).map(({ index }) => index)),",
     put: "convicted: state.convicted,",
     says: "who took the place of a convicted writer is convicted",
+    test: "core/committee/membership",
   },
   // ── snapshots, time, refounding, rights ──
   {
@@ -1565,6 +1575,7 @@ export const mutants = [
     find: "keySpaces.checkpoint,\n    keySpaces.hop,",
     put: "keySpaces.hop,",
     says: "a snapshot has what differs from host to host",
+    test: "sim/epochs",
   },
   {
     file: "core/mirror/governance/epoch-end.js",
@@ -1761,12 +1772,14 @@ export const mutants = [
     find: "splice?.digest !== local.digest",
     put: "splice === undefined",
     says: "what a source says of another base is used",
+    test: "app/content/claimed-overlap",
   },
   {
     file: "app/shared/delta/overlap.js",
     find: "rest >= 0 && ",
     put: "",
     says: "a stated overlap may be longer than the blobs",
+    test: "app/content/claimed-overlap",
   },
   {
     file: "io/files/spare-buffers.js",
@@ -1825,6 +1838,7 @@ export const mutants = [
     find: " && rest <= uncoveredBytesMax",
     put: "",
     says: "a source makes all hosts fetch more than has changed",
+    test: "app/content/claimed-overlap",
   },
   {
     file: "app/client/local/hash-pool.js",

@@ -9,7 +9,7 @@
  * `records.ts`, `certificate.ts` and `misbehaviour.ts` define what is stored or shown to others.
  */
 
-export { isAbstention } from "./abstention.ts";
+export { blockTime, isAbstention } from "./abstention.ts";
 export {
   type Block,
   blockFromWire,
