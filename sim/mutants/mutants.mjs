@@ -1582,12 +1582,14 @@ export const mutants = [
     find: "const isTimeUp = tsMs >= startMs + lengthMs;",
     put: "const isTimeUp = tsMs >= lengthMs;",
     says: "an epoch ends as soon as it has begun",
+    test: "sim/epochs",
   },
   {
     file: "core/proof/snapshot-offer.js",
     find: "!verifyInclusion(logEntry, certified.value.checkpoint, hashes) || ",
     put: "",
     says: "a server invents the state from which a host begins",
+    test: "app/store/state-transfer",
   },
   {
     file: "app/host/store/epochs/state-transfer.js",
@@ -1642,6 +1644,7 @@ export const mutants = [
     find: "if (!isRewinding && !hasExecutedPast(store, next))",
     put: "if (!isRewinding)",
     says: "who had executed more than others goes on with it",
+    test: "sim/epochs",
   },
   {
     file: "app/host/store/host-store.js",
@@ -1654,6 +1657,7 @@ export const mutants = [
     find: "state.write(epochStartWrites(state, network, ended),",
     put: "state.write(epochStartWrites(state, network, next === undefined ? undefined : ended),",
     says: "what is executed again begins the lost epoch as if it were the first",
+    test: "sim/epochs",
   },
   {
     file: "core/committee/membership.js",
@@ -1672,6 +1676,7 @@ export const mutants = [
     find: "!isSameGroup || leafIndexOf(decodeConviction(value)) >= log.size",
     put: "true",
     says: "a refounding pardons everybody",
+    test: "core/proof/refounding",
   },
   {
     file: "core/mirror/update/policy.js",
