@@ -286,4 +286,25 @@ export const broadcastMutants = [
     says: "stalls: an adopted commit has its successors decided twice",
     test: "core/dag/long-stall",
   },
+  {
+    file: "core/dag/known-blocks.js",
+    find: "...pruned.from(fromRound), ",
+    put: "",
+    says: "stalls: an inventory omits pruned blocks",
+    test: "core/dag/long-stall",
+  },
+  {
+    file: "core/dag/peer-requests.js",
+    find: "lastRound > fromRound ? lastRound : 0",
+    put: "0",
+    says: "stalls: an inventory has one page",
+    test: "core/dag/long-stall",
+  },
+  {
+    file: "core/dag/peer-requests.js",
+    find: "isProbing ? lastIndex + 1 : 0",
+    put: "0",
+    says: "stalls: a certificate of one peer is never requested",
+    test: "core/dag/long-stall",
+  },
 ];

@@ -1940,6 +1940,7 @@ export const mutants = [
     find: "!this.#keepsBom",
     put: "true",
     says: "a name that begins with a byte order mark makes its directory unreadable",
+    test: "core/mirror/directory-reads",
   },
   {
     file: "app/host/content/slow-source-budget.js",
@@ -2074,13 +2075,6 @@ export const mutants = [
     put: ";",
     test: "core/dag/push-grace",
     says: "waits for blocks in transit draw on no budget",
-  },
-  {
-    file: "core/codec/canonical.js",
-    find: "if (!this.#keepsBom)",
-    put: "if (true)",
-    says: "a mark before a text is lost in silence",
-    test: "core/mirror/directory-reads",
   },
   {
     file: "core/dag/machine.js",

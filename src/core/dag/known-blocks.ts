@@ -56,10 +56,11 @@ export class KnownBlocks {
    * stalls may lack some of them.
    */
   inventory(fromRound: number): Ref[] {
-    return this.#graph
-      .between(Math.max(fromRound, this.#ordering.prunedRound) - 1, Number.POSITIVE_INFINITY)
-      .slice(0, limits.inventoryRefsMax)
+    const { pruned, prunedRound } = this.#ordering;
+    const inGraph = this.#graph
+      .between(Math.max(fromRound, prunedRound) - 1, Number.POSITIVE_INFINITY)
       .map(({ ref }) => ref);
+    return [...pruned.from(fromRound), ...inGraph].slice(0, limits.inventoryRefsMax);
   }
 
   /** Whether a reference has the digest of another author's block. Its requester would drop that block, and ask again. */

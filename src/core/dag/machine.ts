@@ -96,9 +96,9 @@ export class DagMachine {
     return this.#ordering.last;
   }
 
-  /** Blocks of this round and below are garbage-collected. */
-  get prunedRound(): number {
-    return this.#ordering.prunedRound;
+  /** A restart needs no block of this round or below. */
+  get forgottenRound(): number {
+    return Math.min(this.#ordering.prunedRound, this.#ordering.pruned.lowestRound - 1);
   }
 
   /** No further block of this round or below is needed. */
@@ -133,6 +133,11 @@ export class DagMachine {
   /** Highest commit index that f+1 writers have reached by their votes, and so an honest one. */
   get endorsedIndex(): number {
     return this.#votes.endorsedIndex;
+  }
+
+  /** Highest commit index that any writer has voted for, even a faulty one. */
+  get claimedIndex(): number {
+    return this.#votes.claimedIndex;
   }
 
   /** The newest commit with f+1 votes. */
@@ -421,6 +426,9 @@ export class DagMachine {
   /** Restores graph, order and own blocks from the log (§12). */
   #recover({ blocks, commits }: DagRecovery): void {
     this.#ordering.recover(commits);
+    this.#ordering.pruned.add(
+      blocks.map(({ ref }) => ref).filter(({ round }) => round <= this.horizon),
+    );
     this.#votes.startAt(Math.max(0, this.#ordering.last.index - limits.commitLagMax));
     for (const block of blocks) {
       if (block.ref.round <= this.horizon || this.#graph.get(refKey(block.ref)) !== undefined)

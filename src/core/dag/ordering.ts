@@ -8,6 +8,7 @@ import type { DagEffect } from "./effects.ts";
 import type { Entry } from "./entry.ts";
 import { type Graph, isNextSlot, leadersOf, type SlotPosition } from "./graph.ts";
 import { horizonAfter, linearize, medianTime } from "./linearize.ts";
+import { PrunedBlocks } from "./pruned-blocks.ts";
 
 /** Digests of own commits that are kept, to compare them with those that others vote for. */
 const digestsKept = 2000;
@@ -33,6 +34,7 @@ export interface OrderingOutcome {
 
 /** Turns decisions into commits (`dag.md` §§8–9). The order grows only here. */
 export class Ordering {
+  readonly pruned: PrunedBlocks = new PrunedBlocks();
   readonly #config: DagConfig;
   readonly #graph: Graph<Entry>;
   readonly #votes: CommitVotes;
@@ -357,7 +359,9 @@ export class Ordering {
 
   /** Removes the blocks below the horizon. Collects own payload that was lost with them. */
   #prune(): void {
-    for (const entry of this.#graph.prune(this.prunedRound)) {
+    const entries = this.#graph.prune(this.prunedRound);
+    this.pruned.add(entries.map(({ ref }) => ref));
+    for (const entry of entries) {
       assert(!entry.ordered || !entry.isOpen, "ordered payload is closed");
       if (entry.ordered) continue;
       this.#close(entry);

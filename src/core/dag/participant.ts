@@ -121,7 +121,7 @@ export class DagParticipant implements Consensus {
 
   /** A restart needs no blocks of this round or below. */
   get horizon(): number {
-    return this.#dag.prunedRound;
+    return this.#dag.forgottenRound;
   }
 
   recent({ place: round, digest }: RecordName): Uint8Array | undefined {
@@ -278,6 +278,7 @@ export class DagParticipant implements Consensus {
         return this.#sendInventory(peer, message.fromRound, nowMs);
       case "inventory":
         if (!this.#requests.antiEntropy.onResponse(peer)) return this.#fault(peer, "NOT_ASKED");
+        this.#requests.onInventory(peer, message.refs, this.#dag);
         return this.#stepDag({ type: "inventory", refs: message.refs, from: peer }, nowMs);
       case "sync":
         return void this.#step.effects.push({ type: "serve-range", peer, after: message.after });

@@ -17,6 +17,9 @@ assert(
   "an inventory can hold a round of all writers",
 );
 
+/** How often a page of an inventory is requested again while it has missing blocks. The next page cancels their fetch. */
+const pageRepeatsMax = 10;
+
 /** Decides what a writer requests from which peer: missing blocks, commits for catch-up, and inventories. */
 export class PeerRequests {
   readonly synchroniser: BlockSynchroniser<Ref>;
@@ -28,6 +31,10 @@ export class PeerRequests {
   #queueingMs = 0;
   /** The newest commit, and when blocks last led to one without a state transfer. */
   readonly #progress = { index: 0, liveMs: Number.NEGATIVE_INFINITY };
+  /** Peer → where its inventory continues, if one response cannot hold it. Bound: one per writer. */
+  readonly #pages = new Map<Author, { readonly fromRound: number; readonly repeats: number }>();
+  /** The last commit at a stall, until a peer was asked for later ones. A single honest writer may have their certificate. */
+  #stalledIndex: number | undefined;
 
   constructor(random: Prng, f: number, inTransitMs: OnItsWay = () => 0) {
     this.#f = f;
@@ -50,6 +57,15 @@ export class PeerRequests {
     if (input.type !== "block" || input.delivery !== "pushed") return;
     this.#pushGrace.advance(monotonicMs);
     this.#pushGrace.onPushed(input.block.ref, input.block.wire.length);
+  }
+
+  /** Chooses the next page of a peer's inventory. After the last one, it starts again. */
+  onInventory(peer: Author, refs: readonly Ref[], dag: DagMachine): void {
+    const { fromRound = 0, repeats = 0 } = this.#pages.get(peer) ?? {};
+    const lastRound = refs[limits.inventoryRefsMax - 1]?.round ?? 0;
+    if (repeats < pageRepeatsMax && refs.some((ref) => dag.admission.isMissing(ref)))
+      this.#pages.set(peer, { fromRound, repeats: repeats + 1 });
+    else this.#pages.set(peer, { fromRound: lastRound > fromRound ? lastRound : 0, repeats: 0 });
   }
 
   /** Forgets the open requests to a peer, because its link is gone. */
@@ -104,7 +120,8 @@ export class PeerRequests {
     monotonicMs: number,
   ): PeerRequest[] {
     const lastIndex = dag.lastCommit.index;
-    const { endorsedIndex } = dag;
+    const isProbing = this.#stalledIndex === lastIndex && dag.claimedIndex > lastIndex;
+    const endorsedIndex = Math.max(dag.endorsedIndex, isProbing ? lastIndex + 1 : 0);
     const progress = this.#progress;
     if (lastIndex > progress.index) [progress.index, progress.liveMs] = [lastIndex, monotonicMs];
     const sources =
@@ -113,7 +130,9 @@ export class PeerRequests {
       { lastIndex, endorsedIndex, reachable: sources },
       monotonicMs,
     );
-    return peer === undefined ? [] : [{ peer, message: { type: "sync", after: lastIndex } }];
+    if (peer === undefined) return [];
+    this.#stalledIndex = undefined;
+    return [{ peer, message: { type: "sync", after: lastIndex } }];
   }
 
   /** Requests an inventory when the order stalls: a peer may have a needed block that nothing references. */
@@ -127,8 +146,10 @@ export class PeerRequests {
     const state = { lastCommit: lastCommit.index, isWanted, reachable };
     const peer = this.antiEntropy.next(state, monotonicMs);
     if (peer === undefined) return [];
-    const fromRound = inventoryStartRound(dag, reachable.size + 1);
-    assert(fromRound >= 0 && fromRound <= dag.decidedRound, "all undecided rounds are requested");
+    this.#stalledIndex = lastCommit.index;
+    const startRound = inventoryStartRound(dag, reachable.size + 1);
+    assert(startRound >= 0 && startRound <= dag.decidedRound, "all undecided rounds are requested");
+    const fromRound = Math.max(startRound, this.#pages.get(peer)?.fromRound ?? 0);
     return [{ peer, message: { type: "inventory-wanted", fromRound } }];
   }
 }

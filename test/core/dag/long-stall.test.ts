@@ -4,16 +4,19 @@ import { Author, limits, Prng, Round } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { blockTime } from "../../../src/core/dag/abstention.ts";
 import { encodeCommit } from "../../../src/core/dag/commit.ts";
+import type { DagMachine } from "../../../src/core/dag/index.ts";
 import { commitDigest } from "../../../src/core/dag/index.ts";
 import { PeerRequests } from "../../../src/core/dag/peer-requests.ts";
 import {
   authorsOf,
+  configOf,
   forge,
   freshRecovery,
   machineOf,
   ownFirst,
   pushed,
   released,
+  votingRounds,
 } from "../../support/consensus/dag-forge.ts";
 import { cheaterWorld } from "../../support/consensus/dag-siege.ts";
 import { DagWorld, ruleOf } from "../../support/consensus/dag-world.ts";
@@ -165,4 +168,57 @@ test("a writer that adopts some of its waiting commits makes the others as usual
   assert.ok(commits.length > 10);
   machine.step({ type: "certified", commits: commits.slice(0, 5), certificate }, 1000);
   assert.deepEqual(machine.lastCommit, ahead.lastCommit);
+});
+
+/** Returns what a stalled writer requests in two minutes from a peer that sends its inventory, and nothing else. */
+function requestsOf(machine: DagMachine, peer: DagMachine) {
+  machine.step({ type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from("x")]) }, 1000);
+  const requests = new PeerRequests(new Prng(1), 1);
+  const seen = { rounds: new Set<number>(), syncs: 0 };
+  for (let nowMs = 1000; nowMs < 121_000; nowMs += 100)
+    for (const { message } of requests.poll(machine, authorsOf([0]), nowMs).requests)
+      if (message.type === "inventory-wanted") {
+        const refs = peer.blocks.inventory(message.fromRound);
+        seen.rounds = new Set([...seen.rounds, ...refs.map(({ round }) => round)]);
+        requests.onInventory(Author(0), refs, machine);
+      } else if (requests.stateTransfer.settleRequest(Author(0))) {
+        seen.syncs++;
+        requests.stateTransfer.onResponse(Author(0), 0);
+      }
+  return seen;
+}
+
+test("a stalled writer learns of all blocks of a peer's uncertified commits, pruned or beyond one response", () => {
+  const { config, honest } = cheaterWorld(400);
+  const peer = machineOf(config, 3);
+  for (const block of honest.flat()) peer.step(pushed(block), 1000);
+  assert.deepEqual(peer.blocks.at(1), []);
+  const { rounds, syncs } = requestsOf(machineOf(config, 3), peer);
+  assert.deepEqual([rounds.size, syncs], [400, 0]);
+});
+
+test("a stalled writer requests commits about once a second if a single writer has voted for later ones", () => {
+  const { config, honest } = cheaterWorld(1);
+  const machine = machineOf(config, 3);
+  const parents = honest.flat().map(({ ref }) => ref);
+  const commitVotes = [{ index: 70, digest: config.group }];
+  machine.step(pushed(forge(config, { author: 0, round: 2, parents, commitVotes })), 1000);
+  const { syncs } = requestsOf(machine, machine);
+  assert.ok(syncs > 30 && syncs <= 120, `${syncs} requests`);
+});
+
+test("an inventory has what the last commits pruned, also after a restart, but nothing older", () => {
+  const config = configOf(ruleOf("three", 4, 1));
+  const all = votingRounds(config, 100).flat();
+  const machine = machineOf(config, 0, { ...freshRecovery, maySign: false });
+  const commits = all
+    .flatMap((block) => machine.step(pushed(block), 1000))
+    .flatMap((effect) => (effect.type === "persist-commit" ? [effect.commit] : []));
+  const listed = machine.blocks.inventory(0);
+  assert.equal(listed[0]?.round, machine.horizon - 20);
+  const blocks = all.filter(({ ref }) => ref.round > machine.forgottenRound);
+  assert.deepEqual(
+    machineOf(config, 0, { ...freshRecovery, blocks, commits }).blocks.inventory(0),
+    listed,
+  );
 });
