@@ -307,4 +307,11 @@ export const broadcastMutants = [
     says: "stalls: a certificate of one peer is never requested",
     test: "core/dag/long-stall",
   },
+  {
+    file: "core/dag/suspended-blocks.js",
+    find: "add(advertised, peer, ref)",
+    put: "add(ancestors, peer, ref)",
+    says: "invented ancestors crowd out an advertised block",
+    test: "core/dag/one-cheater",
+  },
 ];

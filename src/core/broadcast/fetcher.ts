@@ -48,7 +48,7 @@ export interface RetryMs {
 export class Fetcher {
   readonly #random: Prng;
   /**
-   * Bound: the missing records (256 per charged writer). Those that arrived or were given up are removed on the next
+   * Bound: the missing records (512 per charged writer). Those that arrived or were given up are removed on the next
    * call.
    */
   readonly #attempts = new Map<string, Attempt>();

@@ -295,7 +295,7 @@ export class SuspendedBlocks {
 
   /**
    * Parents to fetch: those neither stored nor suspended. The charged writers are served round-robin, each with its
-   * lowest rounds first and at most {@link missingMax} blocks.
+   * lowest rounds first and at most {@link missingMax} blocks per list.
    */
   missing(): Ref[] {
     const lists = this.#missingByCause();
@@ -309,18 +309,20 @@ export class SuspendedBlocks {
     return [...refs.values()];
   }
 
+  /** An honest writer has all that it advertises, but their ancestors below its horizon may be invented. So it gets two lists. */
   #missingByCause(): Ref[][] {
-    const lists = new Map<Author, Ref[]>();
-    const addMissing = (cause: Author, ref: Ref): void => {
+    const [ancestors, advertised] = [new Map<Author, Ref[]>(), new Map<Author, Ref[]>()];
+    const add = (lists: Map<Author, Ref[]>, cause: Author, ref: Ref): void => {
       const list = lists.get(cause);
       if (list === undefined) lists.set(cause, [ref]);
       else list.push(ref);
     };
     for (const [key, { ref }] of this.#dependants)
-      if (!this.#blocks.has(key)) for (const cause of this.#causesOf(key)) addMissing(cause, ref);
+      if (!this.#blocks.has(key))
+        for (const cause of this.#causesOf(key)) add(ancestors, cause, ref);
     for (const { peer, key, ref } of this.#inventories.entries())
-      if (!this.#blocks.has(key) && !this.#dependants.has(key)) addMissing(peer, ref);
-    return [...lists.values()];
+      if (!this.#blocks.has(key)) add(advertised, peer, ref);
+    return [...ancestors.values(), ...advertised.values()];
   }
 
   remove(key: string): void {

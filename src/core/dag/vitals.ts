@@ -32,7 +32,7 @@ export function vitalsOf({
     bounds: {
       waitingRoom: { size: fullness, most: 1 },
       commitVotes: { size: votes, most: indexesKept },
-      namers: { size: requests.synchroniser.size, most: (n + 1) * 4 * limits.fetchRefsMax + n },
+      namers: { size: requests.synchroniser.size, most: (2 * n + 1) * 4 * limits.fetchRefsMax + n },
     },
   };
 }

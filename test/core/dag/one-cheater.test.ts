@@ -461,3 +461,13 @@ test("a cheater that names an honest block first cannot evict it with junk", () 
   for (const block of [honest, ...flood]) suspended.suspend(block, block.header.parents);
   assert.ok(suspended.has(refKey(honest.ref)));
 });
+
+test("a block that an honest writer advertises is fetched, however many ancestors of its other blocks are invented", () => {
+  const suspended = new SuspendedBlocks(4, () => undefined);
+  const flood = Array.from({ length: 100 }, () => junk(3, 10));
+  const [real, child] = [invented(60, 3), junk(3, 61)];
+  for (const block of flood) suspended.suspend(block, block.header.parents);
+  suspended.suspend(child, [real]);
+  suspended.advertise([...flood.map(({ ref }) => ref), real], Author(1));
+  assert.ok(suspended.missing().map(refKey).includes(refKey(real)));
+});
