@@ -45,6 +45,7 @@ function scriptedAdversary(
         junk: () => [],
         participates: () => true,
         ignores: () => false,
+        ownParent: () => undefined,
         ...createScript(context),
       };
       const scripted: ScriptedWriter = new ScriptedWriter(writer, world, {
@@ -62,11 +63,21 @@ const abstainer = scriptedAdversary(
   () => ({}),
 );
 
+/** Every fifth block builds on an invented one, so old that only the writers with the newest horizon admit it. */
+function inventedAtHorizon({ writer, world }: ScriptContext): Script["ownParent"] {
+  return (round) => {
+    const old = round - limits.gcRounds - (round % 4);
+    if (round % 5 !== 0 || old < 1) return undefined;
+    return { round: Round(old), author: writer.author, digest: randomDigest(world) };
+  };
+}
+
 /** Others need its blocks for their quorum, and only half of them get them. The halves swap every 20 rounds. */
 const divider = scriptedAdversary(
   "divider",
-  "shows its blocks to one half of the others only",
-  () => ({
+  "shows its blocks to one half of the others only, and invents parents near the horizon",
+  (context) => ({
+    ownParent: inventedAtHorizon(context),
     sendsTo: ({ ref }, peer) => (Math.floor(ref.round / 20) + peer) % 2 === 0,
   }),
 );
@@ -74,14 +85,15 @@ const divider = scriptedAdversary(
 const hoarder = scriptedAdversary(
   "hoarder",
   "fills its quota of suspended blocks at some of the others with junk, then withholds from them blocks that all need",
-  ({ scripted }) => {
+  (context) => {
     const isVictim = ({ ref }: Block, peer: Author): boolean =>
       (Math.floor(ref.round / 40) + peer) % 3 === 0;
     return {
+      ownParent: inventedAtHorizon(context),
       junk: (block, peer) => {
         if (!isVictim(block, peer) || block.ref.round % 10 !== 0) return [];
         const fromRound = Math.max(2, block.ref.round - 20);
-        return scripted().signOrphans(limits.suspendedBlocksMax / 3, fromRound);
+        return context.scripted().signOrphans(limits.suspendedBlocksMax / 3, fromRound);
       },
       sendsTo: (block, peer) => !isVictim(block, peer),
     };

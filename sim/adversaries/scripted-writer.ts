@@ -33,6 +33,8 @@ export interface Script {
   readonly participates: (round: number) => boolean;
   /** Whether it leaves this author's block of this round out of its parents. */
   readonly ignores: (author: Author, round: number) => boolean;
+  /** The first parent of its block in a round, if that is not its previous block. */
+  readonly ownParent: (round: number) => Ref | undefined;
 }
 
 /** Counts each block of a scripted writer as misbehaviour. */
@@ -158,7 +160,10 @@ export class ScriptedWriter {
 
   #parents(round: number): Ref[] {
     const config = this.#config;
-    const own = this.#ownBlocks.at(-1)?.ref ?? genesisRef(config, this.#writer.author);
+    const own =
+      this.#script.ownParent(round) ??
+      this.#ownBlocks.at(-1)?.ref ??
+      genesisRef(config, this.#writer.author);
     if (round > 1) {
       const previous = this.#refsAt(round - 1).filter(({ author }) => author !== own.author);
       return [own, ...previous.sort((a, b) => a.author - b.author)];

@@ -295,7 +295,7 @@ export const broadcastMutants = [
   },
   {
     file: "core/dag/peer-requests.js",
-    find: "lastRound > fromRound ? lastRound : 0",
+    find: "this.#nextPages.get(peer) ?? 0",
     put: "0",
     says: "stalls: an inventory has one page",
     test: "core/dag/long-stall",
@@ -309,9 +309,37 @@ export const broadcastMutants = [
   },
   {
     file: "core/dag/suspended-blocks.js",
-    find: "add(advertised, peer, ref)",
-    put: "add(ancestors, peer, ref)",
+    find: "[...this.#missingByCause(), ...this.inventories.lists()]",
+    put: "[[...this.#missingByCause(), ...this.inventories.lists()].flat()]",
     says: "invented ancestors crowd out an advertised block",
     test: "core/dag/one-cheater",
+  },
+  {
+    file: "core/dag/suspended-blocks.js",
+    find: "this.inventories.arrived(key);\n        this.#charge",
+    put: "this.#charge",
+    says: "inventories: evicted blocks are fetched again before the others",
+    test: "core/dag/inventories",
+  },
+  {
+    file: "core/dag/peer-requests.js",
+    find: "!dag.admission.isFetchingInventory(peer)",
+    put: "true",
+    says: "inventories: the next page cancels a slow fetch",
+    test: "core/dag/inventories",
+  },
+  {
+    file: "core/dag/peer-requests.js",
+    find: "this.#nextPages.delete(peer);",
+    put: "",
+    says: "inventories: a block that a peer lost stops all further pages",
+    test: "core/dag/inventories",
+  },
+  {
+    file: "core/dag/suspended-blocks.js",
+    find: "[...builders, ...this.#causesOf(key)]",
+    put: "builders",
+    says: "inventories: an advertised twin is refused",
+    test: "core/dag/inventories",
   },
 ];

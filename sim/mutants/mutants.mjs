@@ -402,8 +402,8 @@ export const mutants = [
   },
   {
     file: "core/dag/suspended-blocks.js",
-    find: "if (descendants.some(({ block }) => isOther(block.ref.author)))",
-    put: "if (descendants.length > 0)",
+    find: ".some((writer) => writer !== ref.author)",
+    put: ".length > 0",
     says: "an author vouches for its own twins",
   },
   {
@@ -1327,7 +1327,7 @@ export const mutants = [
   },
   {
     file: "core/dag/peer-requests.js",
-    find: "Math.max(0, dag.decidedRound - limits.gcRounds)",
+    find: "dag.horizon",
     put: "dag.decidedRound",
     says: "who stands still asks for what is not decided only",
     test: "core/dag/long-stall",

@@ -10,8 +10,6 @@ import type { SuspendedBlocks } from "./suspended-blocks.ts";
 import type { Tips } from "./tips.ts";
 
 interface AdmissionDeps {
-  /** Number of writers in the committee. */
-  readonly n: number;
   readonly graph: Graph<Entry>;
   readonly suspended: SuspendedBlocks;
   readonly tips: Tips;
@@ -44,8 +42,7 @@ export class Admission {
     if (block.ref.round <= ordering.horizon) return { code: "BELOW_HORIZON" };
     if (graph.get(key) !== undefined || suspended.has(key)) return { code: "DUPLICATE" };
     if (this.#lag > limits.commitLagMax) return { code: "COMMIT_LAG" };
-    // The order needs a twin that another author's block references. A reference by its own author does not count.
-    if (!this.#isNeededByOthers(block.ref)) {
+    if (!suspended.isWantedByOthers(block.ref)) {
       const twin = this.#blockInSlot(block.ref);
       if (twin !== undefined) return { code: "TWIN_PUSHED", twin };
       if (this.#descendsFromRefused(block)) return { code: "ON_REFUSED" };
@@ -60,17 +57,6 @@ export class Admission {
   get #lag(): number {
     const { votes, ordering } = this.#deps;
     return votes.endorsedIndex - ordering.last.index;
-  }
-
-  /**
-   * Whether a suspended block of another author descends from `ref`. If another writer only advertises it, that counts
-   * while the slot has fewer than n blocks: a Byzantine writer can send each writer a different twin.
-   */
-  #isNeededByOthers(ref: Ref): boolean {
-    const { suspended, graph, n } = this.#deps;
-    const dependency = suspended.wantedByOthers(ref);
-    if (dependency !== "name") return dependency === "block";
-    return graph.atSlot(ref.round, ref.author).length < n;
   }
 
   /** Returns a block of the slot. Twins are refused when pushed, and kept when others reference them (pitfall 3). */
@@ -107,6 +93,11 @@ export class Admission {
   /** The writers that reference or advertise a missing block. */
   claimantsOf(ref: Ref): Author[] {
     return this.#deps.suspended.claimantsOf(ref);
+  }
+
+  /** Whether blocks from the last inventory of `peer` have yet to arrive. */
+  isFetchingInventory(peer: Author): boolean {
+    return this.#deps.suspended.inventories.hasPending(peer);
   }
 
   /** Whether this host fetches `ref`. */

@@ -1,17 +1,23 @@
 import { type Author, assert, limits } from "../base/index.ts";
 import { type Ref, refKey } from "./block.ts";
 
-/** Blocks that peers advertise and this host lacks. Only the latest list of each peer counts. */
+/**
+ * Blocks that peers advertise and this host has yet to fetch. A block leaves the lists when it is received, admitted or
+ * not, so that blocks with invented ancestors cannot keep the others from being fetched.
+ */
 export class Inventories {
   /** Bound: `inventoryRefsMax` per peer. A ref is removed by the peer's next inventory, its arrival, or the horizon. */
   readonly #advertised = new Map<Author, Map<string, Ref>>();
 
-  /** Replaces the list of `peer`. Returns the refs that fit its bound. */
-  advertise(refs: readonly Ref[], peer: Author): readonly Ref[] {
+  /** Replaces the list of `peer`. */
+  advertise(refs: readonly Ref[], peer: Author): void {
     const accepted = refs.slice(0, limits.inventoryRefsMax);
     this.#advertised.set(peer, new Map(accepted.map((ref) => [refKey(ref), ref])));
     assert(this.#advertised.size <= limits.committeeWritersMax, "only writers advertise blocks");
-    return accepted;
+  }
+
+  hasPending(peer: Author): boolean {
+    return (this.#advertised.get(peer)?.size ?? 0) > 0;
   }
 
   /** Peers that advertise a block. */
@@ -21,12 +27,11 @@ export class Inventories {
     return peers;
   }
 
-  *entries(): Generator<{ readonly peer: Author; readonly key: string; readonly ref: Ref }> {
-    for (const [peer, refs] of this.#advertised)
-      for (const [key, ref] of refs) yield { peer, key, ref };
+  /** Returns one list per peer. */
+  lists(): Ref[][] {
+    return [...this.#advertised.values()].map((refs) => [...refs.values()]);
   }
 
-  /** Removes a block that is no longer missing. */
   arrived(key: string): void {
     for (const refs of this.#advertised.values()) refs.delete(key);
   }

@@ -64,7 +64,6 @@ export class DagMachine {
     this.#votes = new CommitVotes(config.rule.n, config.rule.f + 1);
     this.#ordering = new Ordering(config, this.#graph, this.#votes);
     this.admission = new Admission({
-      n: config.rule.n,
       graph: this.#graph,
       suspended: this.#suspended,
       tips: this.#tips,
@@ -265,9 +264,8 @@ export class DagMachine {
   }
 
   #onInventory({ refs, from }: Extract<DagInput, { type: "inventory" }>): void {
-    const isIgnored = (ref: Ref): boolean =>
-      !this.admission.isMissing(ref) || ref.round > this.#clock.round + limits.roundsAheadMax;
-    const missing = refs.filter((ref) => !isIgnored(ref));
+    const lastRound = Math.max(this.round, this.horizon) + limits.roundsAheadMax;
+    const missing = refs.filter((ref) => this.admission.isMissing(ref) && ref.round <= lastRound);
     this.#suspended.advertise(missing, from);
     if (missing.length > 0) this.#effects.push({ type: "missing", refs: missing, from });
   }

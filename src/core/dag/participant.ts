@@ -278,7 +278,7 @@ export class DagParticipant implements Consensus {
         return this.#sendInventory(peer, message.fromRound, nowMs);
       case "inventory":
         if (!this.#requests.antiEntropy.onResponse(peer)) return this.#fault(peer, "NOT_ASKED");
-        this.#requests.onInventory(peer, message.refs, this.#dag);
+        this.#requests.onInventory(peer, message.refs);
         return this.#stepDag({ type: "inventory", refs: message.refs, from: peer }, nowMs);
       case "sync":
         return void this.#step.effects.push({ type: "serve-range", peer, after: message.after });

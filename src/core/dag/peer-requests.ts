@@ -17,9 +17,6 @@ assert(
   "an inventory can hold a round of all writers",
 );
 
-/** How often a page of an inventory is requested again while it has missing blocks. The next page cancels their fetch. */
-const pageRepeatsMax = 10;
-
 /** Decides what a writer requests from which peer: missing blocks, commits for catch-up, and inventories. */
 export class PeerRequests {
   readonly synchroniser: BlockSynchroniser<Ref>;
@@ -31,8 +28,8 @@ export class PeerRequests {
   #queueingMs = 0;
   /** The newest commit, and when blocks last led to one without a state transfer. */
   readonly #progress = { index: 0, liveMs: Number.NEGATIVE_INFINITY };
-  /** Peer → where its inventory continues, if one response cannot hold it. Bound: one per writer. */
-  readonly #pages = new Map<Author, { readonly fromRound: number; readonly repeats: number }>();
+  /** Peer → the round at which the next page of its inventory starts. Bound: one per writer. */
+  readonly #nextPages = new Map<Author, number>();
   /** The last commit at a stall, until a peer was asked for later ones. A single honest writer may have their certificate. */
   #stalledIndex: number | undefined;
 
@@ -60,12 +57,9 @@ export class PeerRequests {
   }
 
   /** Chooses the next page of a peer's inventory. After the last one, it starts again. */
-  onInventory(peer: Author, refs: readonly Ref[], dag: DagMachine): void {
-    const { fromRound = 0, repeats = 0 } = this.#pages.get(peer) ?? {};
+  onInventory(peer: Author, refs: readonly Ref[]): void {
     const lastRound = refs[limits.inventoryRefsMax - 1]?.round ?? 0;
-    if (repeats < pageRepeatsMax && refs.some((ref) => dag.admission.isMissing(ref)))
-      this.#pages.set(peer, { fromRound, repeats: repeats + 1 });
-    else this.#pages.set(peer, { fromRound: lastRound > fromRound ? lastRound : 0, repeats: 0 });
+    this.#nextPages.set(peer, lastRound === refs[0]?.round ? (lastRound + 1) % 2 ** 32 : lastRound);
   }
 
   /** Forgets the open requests to a peer, because its link is gone. */
@@ -73,6 +67,7 @@ export class PeerRequests {
     this.synchroniser.forget(peer);
     this.stateTransfer.forget(peer);
     this.antiEntropy.forget(peer);
+    this.#nextPages.delete(peer);
     this.#pushGrace.forget(peer);
   }
 
@@ -135,7 +130,11 @@ export class PeerRequests {
     return [{ peer, message: { type: "sync", after: lastIndex } }];
   }
 
-  /** Requests an inventory when the order stalls: a peer may have a needed block that nothing references. */
+  /**
+   * While the order stalls, fetches every block of each peer above the horizon, page by page and again and again. Of
+   * those that this host lacks, the one that an honest peer admitted first needs no other. So each pass admits a block,
+   * whatever the quotas for suspended blocks hold, until this host has the peer's decisions and horizon.
+   */
   #inventoryRequests(
     dag: DagMachine,
     reachable: ReadonlySet<Author>,
@@ -143,29 +142,14 @@ export class PeerRequests {
   ): PeerRequest[] {
     const { lastCommit, wantsRound, sizes } = dag;
     const isWanted = wantsRound || sizes.suspended > 0;
-    const state = { lastCommit: lastCommit.index, isWanted, reachable };
+    const isReady = (peer: Author): boolean =>
+      !this.#nextPages.has(peer) || !dag.admission.isFetchingInventory(peer);
+    const ready = new Set([...reachable].filter(isReady));
+    const state = { lastCommit: lastCommit.index, isWanted, reachable: ready };
     const peer = this.antiEntropy.next(state, monotonicMs);
     if (peer === undefined) return [];
     this.#stalledIndex = lastCommit.index;
-    const startRound = inventoryStartRound(dag, reachable.size + 1);
-    assert(startRound >= 0 && startRound <= dag.decidedRound, "all undecided rounds are requested");
-    const fromRound = Math.max(startRound, this.#pages.get(peer)?.fromRound ?? 0);
+    const fromRound = Math.max(dag.horizon, this.#nextPages.get(peer) ?? 0);
     return [{ peer, message: { type: "inventory-wanted", fromRound } }];
   }
-}
-
-/**
- * Returns the first round of the inventory to request. It covers all undecided rounds, and lower ones if they fit the
- * response: a writer whose blocks others refused for a long time, and on which one honest host now builds, has a chain
- * that begins below. Following the references in its blocks alone would fetch one block per round trip.
- */
-function inventoryStartRound(dag: DagMachine, writers: number): number {
-  const rounds = Math.floor(limits.inventoryRefsMax / writers);
-  const deepest = Math.max(0, dag.decidedRound - limits.gcRounds);
-  if (dag.round - deepest <= rounds) return deepest;
-  // One response cannot hold all of that. Start as low as possible while still reaching the lowest missing block.
-  const lowest = dag.admission
-    .missing()
-    .reduce((least, { round }) => Math.min(least, round), Infinity);
-  return lowest > dag.decidedRound ? dag.decidedRound : Math.max(0, lowest - rounds);
 }

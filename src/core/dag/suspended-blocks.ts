@@ -27,7 +27,7 @@ export class SuspendedBlocks {
   readonly #blocks = new Map<string, SuspendedBlock>();
   /** Missing parent → blocks that reference it. Bound: at most *n* missing parents per suspended block. */
   readonly #dependants = new Map<string, { readonly ref: Ref; readonly keys: Set<string> }>();
-  readonly #inventories = new Inventories();
+  readonly inventories: Inventories = new Inventories();
   readonly #quotas: SuspensionQuotas;
   /** The suspended blocks by round and author. Bound: as `#blocks`. */
   readonly #slots = new Map<string, Set<SuspendedBlock>>();
@@ -80,7 +80,7 @@ export class SuspendedBlocks {
   /** Whether `ref` is still missing and either a suspended block references it or a peer advertised it. */
   isWanted(ref: Ref): boolean {
     const key = refKey(ref);
-    return this.#dependants.has(key) || this.#inventories.advertisers(key).length > 0;
+    return this.#dependants.has(key) || this.inventories.advertisers(key).length > 0;
   }
 
   /**
@@ -88,7 +88,11 @@ export class SuspendedBlocks {
    * advertised before.
    */
   advertise(refs: readonly Ref[], peer: Author): void {
-    for (const ref of this.#inventories.advertise(refs, peer)) {
+    this.inventories.advertise(
+      refs.filter((ref) => !this.has(refKey(ref))),
+      peer,
+    );
+    for (const ref of refs) {
       const suspended = this.#blocks.get(refKey(ref));
       if (suspended !== undefined) this.#charge(suspended, new Set([peer]));
     }
@@ -97,18 +101,11 @@ export class SuspendedBlocks {
     this.#assertInvariants();
   }
 
-  /**
-   * How writers other than the author of `ref` depend on it: `block` if a suspended block of theirs descends from it,
-   * `name` if they only advertise it or a descendant. An author's own blocks cannot vouch for its twins.
-   */
-  wantedByOthers(ref: Ref): "block" | "name" | undefined {
-    const isOther = (author: Author | undefined): boolean => author !== ref.author;
-    const descendants = this.#suspendedDescendants(refKey(ref));
-    if (descendants.some(({ block }) => isOther(block.ref.author))) return "block";
-    const keys = [refKey(ref), ...descendants.map(({ key }) => key)];
-    return keys.some((key) => this.#inventories.advertisers(key).some(isOther))
-      ? "name"
-      : undefined;
+  /** Whether another writer builds on a block or advertises it. An author cannot vouch for its own twins. */
+  isWantedByOthers(ref: Ref): boolean {
+    const key = refKey(ref);
+    const builders = this.#suspendedDescendants(key).map(({ block }) => block.ref.author);
+    return [...builders, ...this.#causesOf(key)].some((writer) => writer !== ref.author);
   }
 
   /** All suspended descendants of a block. */
@@ -136,6 +133,7 @@ export class SuspendedBlocks {
     for (let next = refused.pop(); next !== undefined; next = refused.pop()) {
       const { ref } = next;
       this.#recordRefused(next);
+      this.inventories.arrived(refKey(ref));
       for (const key of [...(this.#dependants.get(refKey(ref))?.keys ?? [])]) {
         const suspended = this.#blocks.get(key);
         if (suspended === undefined) continue;
@@ -202,6 +200,7 @@ export class SuspendedBlocks {
       }
     }
     const causes = this.#causesOf(key).add(block.ref.author);
+    this.inventories.arrived(key);
     this.#charge(suspended, causes);
     for (const cause of causes) this.#enforceQuota(cause);
     assert(this.#quotas.fullness <= 1, "every quota is within its bound");
@@ -221,7 +220,7 @@ export class SuspendedBlocks {
 
   /** Writers to charge for a block: those that advertise it, and those charged for its suspended children. */
   #causesOf(key: string): Set<Author> {
-    const causes = new Set<Author>(this.#inventories.advertisers(key));
+    const causes = new Set<Author>(this.inventories.advertisers(key));
     for (const childKey of this.#dependants.get(key)?.keys ?? [])
       for (const cause of this.#blocks.get(childKey)?.causes ?? []) causes.add(cause);
     return causes;
@@ -257,7 +256,7 @@ export class SuspendedBlocks {
   /** Marks a parent as present. Returns the blocks that it completes. */
   arrived(key: string): VerifiedBlock[] {
     const ready: VerifiedBlock[] = [];
-    this.#inventories.arrived(key);
+    this.inventories.arrived(key);
     for (const childKey of this.#dependants.get(key)?.keys ?? []) {
       const suspended = this.#blocks.get(childKey);
       suspended?.missingParents.delete(key);
@@ -276,7 +275,7 @@ export class SuspendedBlocks {
 
   /** Drops blocks at or below the new horizon. Parents there count as present; returns the blocks this completes. */
   onHorizon(horizon: number): VerifiedBlock[] {
-    this.#inventories.onHorizon(horizon);
+    this.inventories.onHorizon(horizon);
     for (const refused of this.#refused.values())
       for (const [key, { ref }] of refused) if (ref.round <= horizon) refused.delete(key);
     for (const suspended of [...this.#blocks.values()]) {
@@ -298,7 +297,8 @@ export class SuspendedBlocks {
    * lowest rounds first and at most {@link missingMax} blocks per list.
    */
   missing(): Ref[] {
-    const lists = this.#missingByCause();
+    // An honest writer has all that it advertises, but ancestors below its horizon may be invented. So it gets two lists.
+    const lists = [...this.#missingByCause(), ...this.inventories.lists()];
     for (const list of lists) list.sort((a, b) => a.round - b.round);
     const refs = new Map<string, Ref>();
     for (let i = 0; i < missingMax; i++)
@@ -309,20 +309,17 @@ export class SuspendedBlocks {
     return [...refs.values()];
   }
 
-  /** An honest writer has all that it advertises, but their ancestors below its horizon may be invented. So it gets two lists. */
-  #missingByCause(): Ref[][] {
-    const [ancestors, advertised] = [new Map<Author, Ref[]>(), new Map<Author, Ref[]>()];
-    const add = (lists: Map<Author, Ref[]>, cause: Author, ref: Ref): void => {
-      const list = lists.get(cause);
-      if (list === undefined) lists.set(cause, [ref]);
-      else list.push(ref);
-    };
-    for (const [key, { ref }] of this.#dependants)
-      if (!this.#blocks.has(key))
-        for (const cause of this.#causesOf(key)) add(ancestors, cause, ref);
-    for (const { peer, key, ref } of this.#inventories.entries())
-      if (!this.#blocks.has(key)) add(advertised, peer, ref);
-    return [...ancestors.values(), ...advertised.values()];
+  #missingByCause(): Iterable<Ref[]> {
+    const lists = new Map<Author, Ref[]>();
+    for (const [key, { ref }] of this.#dependants) {
+      if (this.#blocks.has(key)) continue;
+      for (const cause of this.#causesOf(key)) {
+        const list = lists.get(cause) ?? [];
+        lists.set(cause, list);
+        list.push(ref);
+      }
+    }
+    return lists.values();
   }
 
   remove(key: string): void {

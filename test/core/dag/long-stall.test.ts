@@ -180,7 +180,7 @@ function requestsOf(machine: DagMachine, peer: DagMachine) {
       if (message.type === "inventory-wanted") {
         const refs = peer.blocks.inventory(message.fromRound);
         seen.rounds = new Set([...seen.rounds, ...refs.map(({ round }) => round)]);
-        requests.onInventory(Author(0), refs, machine);
+        requests.onInventory(Author(0), refs);
       } else if (requests.stateTransfer.settleRequest(Author(0))) {
         seen.syncs++;
         requests.stateTransfer.onResponse(Author(0), 0);
