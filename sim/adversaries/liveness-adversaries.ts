@@ -75,9 +75,8 @@ function inventedAtHorizon({ writer, world }: ScriptContext): Script["ownParent"
 /** Others need its blocks for their quorum, and only half of them get them. The halves swap every 20 rounds. */
 const divider = scriptedAdversary(
   "divider",
-  "shows its blocks to one half of the others only, and invents parents near the horizon",
-  (context) => ({
-    ownParent: inventedAtHorizon(context),
+  "shows its blocks to one half of the others only",
+  () => ({
     sendsTo: ({ ref }, peer) => (Math.floor(ref.round / 20) + peer) % 2 === 0,
   }),
 );

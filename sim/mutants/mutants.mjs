@@ -2008,6 +2008,7 @@ export const mutants = [
     find: "!this.ranking.isLinkSlow",
     put: "true",
     says: "a host on a slow line leaves every source",
+    test: "app/content/slow-sources",
   },
   {
     file: "app/host/publishing/upload-service.js",

@@ -180,16 +180,17 @@ test("a client drops a server that trickles for the next one", { timeout: 14_000
 async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
   const blobs = new Map(all.map((bytes) => [digestOf(bytes), bytes]));
   const line = { urls: [] as string[], asked: 0 };
+  const bulkResponse = (body: string) =>
+    Buffer.concat(
+      (JSON.parse(body) as { digests: Digest[] }).digests.flatMap((digest) => {
+        const bytes = blobs.get(digest) ?? Buffer.alloc(0);
+        return [bulkHeader(digest, bytes.length), bytes];
+      }),
+    );
   for (let i = 0; i < 4; i++) {
-    const server = createBodyServer((_, response, body) => {
+    const server = createBodyServer(({ url = "" }, response, body) => {
       line.asked++;
-      const { digests } = JSON.parse(String(body)) as { digests: Digest[] };
-      const items = digests.map(
-        (digest) => [digest, blobs.get(digest) ?? Buffer.alloc(0)] as const,
-      );
-      let rest = Buffer.concat(
-        items.flatMap(([digest, bytes]) => [bulkHeader(digest, bytes.length), bytes]),
-      );
+      let rest = blobs.get(url.slice(-64) as Digest) ?? bulkResponse(String(body));
       const timer = setInterval(() => {
         response.write(rest.subarray(0, 1000));
         rest = rest.subarray(1000);
@@ -207,7 +208,7 @@ async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
 }
 
 test("a host on a slow line tries two sources, and from then on waits for one", async (t) => {
-  const all = [bytesOf(1, 50_000), bytesOf(2, 50_000)];
+  const all = [bytesOf(1, 50_000), bytesOf(2, 50_000), bytesOf(3, 140_000)];
   const line = await slowLineTo(t, all);
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => line.urls });

@@ -50,6 +50,8 @@ describe("hosts that lag", () => {
       `caught up ${goal} commits in ${Math.round(performance.now() - behind)} ms, under load`,
     );
     await clients.stop();
+    const { commit: last } = await net.host("w0").status();
+    await until(async () => (await late.status()).commit >= last, 60_000, "w3 has the last commit");
     await publishText(net, { tree: "lag", name: "late.txt", text: "late\n", from: late });
     await until(
       () =>
