@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { npmOf } from "../../support/clients/package-files.ts";
 import { type Net, type Ran, smalti, startNet } from "../../support/hosts/net.ts";
 import { jsonSurface } from "../../support/surface.ts";
 import { runTool } from "../../support/tools.ts";
@@ -43,6 +44,7 @@ const expected: Readonly<Record<string, unknown>> = {
     isInOrder: true,
     quorum: "none",
   },
+  "0.4.0": { added: 1, withheld: 0, versions: ["1.0.0"], exported: "text" },
 };
 
 /** The members of the JSON that a command printed, be it one value or one a line. */
@@ -61,6 +63,7 @@ describe("what was written against a release works", () => {
     work = await mkdtemp(join(tmpdir(), "smalti-releases-"));
     await mkdir(join(work, "docs"));
     await writeFile(join(work, "docs", "a.txt"), "text");
+    await writeFile(join(work, "thing.tgz"), npmOf("thing", "1.0.0"));
     net = await startNet({ writers: 1, readers: 1 });
   });
   after(async () => {
