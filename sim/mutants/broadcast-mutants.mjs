@@ -189,8 +189,8 @@ export const broadcastMutants = [
   },
   {
     file: "core/broadcast/request-windows.js",
-    find: "b - a)[f]",
-    put: "b - a)[0]",
+    find: "[f] ?? 0",
+    put: "[0] ?? 0",
     says: "one slow peer keeps a writer from fetching",
     test: "core/broadcast/request-windows",
   },
@@ -246,7 +246,7 @@ export const broadcastMutants = [
   },
   {
     file: "core/broadcast/state-transfer.js",
-    find: "untilMs + avoidMs",
+    find: "untilMs + avoidedTimeouts",
     put: "untilMs + 1e9",
     says: "stalls: a peer that once had no commits is avoided forever",
     test: "core/replica/host-parts",
@@ -341,5 +341,33 @@ export const broadcastMutants = [
     put: "builders",
     says: "inventories: an advertised twin is refused",
     test: "core/dag/inventories",
+  },
+  {
+    file: "app/host/store/log/named-records.js",
+    find: " && found.author === name.author",
+    put: "",
+    says: "catch-up: a block is served under another author",
+    test: "app/store/host-store",
+  },
+  {
+    file: "app/host/store/log/record-index.js",
+    find: "`${record.position.segment}:${record.position.offset}`",
+    put: "record.prefix",
+    says: "catch-up: a record hides another with the same prefix",
+    test: "app/store/host-store",
+  },
+  {
+    file: "core/dag/admission.js",
+    find: "return [];",
+    put: ";",
+    says: "catch-up: blocks are fetched only to be dropped",
+    test: "core/dag/inventories",
+  },
+  {
+    file: "core/broadcast/state-transfer.js",
+    find: "sharedTimeoutMs(this.#f)",
+    put: "sharedTimeoutMs(0)",
+    says: "catch-up: one slow peer sets the timeout",
+    test: "core/replica/host-parts",
   },
 ];

@@ -310,8 +310,8 @@ export const mutants = [
   },
   {
     file: "app/host/store/log/record-index.js",
-    find: "return readRoundIndex(scope, name.place).find((record) => record.prefix === prefix)?.position;",
-    put: "return undefined;",
+    find: "prefix === prefixOf(name)",
+    put: "false",
     says: "old blocks are served to nobody",
   },
   {

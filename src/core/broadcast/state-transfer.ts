@@ -5,7 +5,7 @@ import { RequestWindows } from "./request-windows.ts";
 interface CatchUpPolicy {
   /** Time after which even a small lag leads to a request, milliseconds. */
   readonly timeoutMs: number;
-  /** Time that a peer has to respond before another one is tried, milliseconds. */
+  /** Least time that a peer has to respond before another one is tried, milliseconds. */
   readonly responseTimeoutMs: number;
   /** Whether an honest peer may claim batches that it cannot send yet. Then no request counts as useless. */
   readonly isForgiving: boolean;
@@ -24,8 +24,8 @@ const smallLagBatches = 30;
 assert(smallLagBatches < limits.commitLagMax, "a host requests batches before it drops messages");
 /** Useless requests in a row after which a peer's claim to be ahead is ignored. */
 const strikesMax = 3;
-/** How long other peers are preferred after a useless request, milliseconds. A faulty peer can cause such requests to honest ones. */
-const avoidMs = 10_000;
+/** For how many timeouts other peers are preferred after a useless request. A faulty peer can cause such requests to honest ones. */
+const avoidedTimeouts = 3;
 /** If the lag is large, a response that takes longer than this, milliseconds, and has few batches counts as useless. */
 const slowResponseMs = 1000;
 /** Minimum time until the next wake-up, milliseconds. */
@@ -34,6 +34,7 @@ const minWaitMs = 50;
 interface OpenRequest {
   readonly peer: Author;
   readonly after: number;
+  readonly sentMs: number;
   readonly untilMs: number;
   /** Whether this host was far behind when it sent the request. */
   readonly isFar: boolean;
@@ -66,8 +67,11 @@ export class StateTransfer {
 
   readonly #windows: RequestWindows;
   readonly #policy: CatchUpPolicy;
+  readonly #f: number;
 
-  constructor(random: Prng, policy: CatchUpPolicy = defaultPolicy) {
+  /** The response timeout grows if more than `f` peers are slow. */
+  constructor(random: Prng, policy: CatchUpPolicy = defaultPolicy, f: number = Infinity) {
+    this.#f = f;
     this.#policy = policy;
     this.#windows = new RequestWindows({
       size: policy.windowSize ?? Infinity,
@@ -124,9 +128,7 @@ export class StateTransfer {
     const request = this.#inFlight;
     if (request?.peer !== peer) return;
     assert(lastIndex >= request.after, "the order never becomes shorter");
-    const isSlow =
-      nowMs !== undefined &&
-      nowMs > request.untilMs - this.#policy.responseTimeoutMs + slowResponseMs;
+    const isSlow = nowMs !== undefined && nowMs > request.sentMs + slowResponseMs;
     const isTrickle = isSlow && request.isFar && lastIndex <= request.after + smallLagBatches;
     if (lastIndex <= request.after || isTrickle) return this.#strike();
     this.#inFlight = undefined;
@@ -136,10 +138,10 @@ export class StateTransfer {
 
   /** Ends the request in flight as useless. */
   #strike(): void {
-    const { peer, isClaimed, untilMs } = defined(this.#inFlight, "the request in flight");
+    const { peer, isClaimed, sentMs, untilMs } = defined(this.#inFlight, "the request in flight");
     this.#inFlight = undefined;
     if (this.#policy.isForgiving) return;
-    this.#avoidedUntilMs.set(peer, untilMs + avoidMs);
+    this.#avoidedUntilMs.set(peer, untilMs + avoidedTimeouts * (untilMs - sentMs));
     if (isClaimed) this.#strikes.set(peer, this.#strikesOf(peer) + 1);
   }
 
@@ -180,13 +182,19 @@ export class StateTransfer {
     this.#inFlight = {
       peer,
       after: lastIndex,
-      untilMs: nowMs + this.#policy.responseTimeoutMs,
+      sentMs: nowMs,
+      untilMs: nowMs + this.#responseTimeoutMs(isFar),
       isFar,
       isClaimed: claimants.includes(peer),
     };
     this.#outstanding.set(peer, (this.#outstanding.get(peer) ?? 0) + 1);
     this.#windows.onRequest(peer);
     return peer;
+  }
+
+  /** On a slow line, a second request for many batches would only delay the first. */
+  #responseTimeoutMs(isFar: boolean): number {
+    return isFar ? this.#windows.sharedTimeoutMs(this.#f) : this.#policy.responseTimeoutMs;
   }
 
   /** Picks a random peer that is not avoided, or else the one that failed longest ago. */

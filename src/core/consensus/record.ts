@@ -4,6 +4,8 @@ export interface RecordName {
   readonly place: number;
   /** Hexadecimal, 64 digits. */
   readonly digest: string;
+  /** Its author, if requests name one. The log does not index it, and serves no record under another author. */
+  readonly author?: number;
 }
 
 /**

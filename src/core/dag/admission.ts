@@ -86,6 +86,8 @@ export class Admission {
 
   /** Returns the blocks to fetch: those that peers reference or advertise, and the tips that this host dropped. */
   missing(): Ref[] {
+    // They would be dropped, and delay the commits on the same links.
+    if (this.#lag > limits.commitLagMax) return [];
     const { suspended, tips } = this.#deps;
     return [...suspended.missing(), ...tips.all.filter((ref) => this.#isTipWanted(ref))];
   }

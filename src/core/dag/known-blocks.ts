@@ -63,13 +63,6 @@ export class KnownBlocks {
     return [...pruned.from(fromRound), ...inGraph].slice(0, limits.inventoryRefsMax);
   }
 
-  /** Whether a reference has the digest of another author's block. Its requester would drop that block, and ask again. */
-  isMisnamed({ round, author, digest }: Ref): boolean {
-    return this.#graph
-      .atRound(round)
-      .some(({ ref }) => ref.digest === digest && ref.author !== author);
-  }
-
   /** Returns a twin: another block of the same slot. */
   twinOf({ round, author, digest }: Ref): VerifiedBlock | undefined {
     return this.#graph.atSlot(round, author).find(({ ref }) => ref.digest !== digest)?.block;

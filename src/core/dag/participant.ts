@@ -124,8 +124,10 @@ export class DagParticipant implements Consensus {
     return this.#dag.forgottenRound;
   }
 
-  recent({ place: round, digest }: RecordName): Uint8Array | undefined {
-    return this.#dag.blocks.at(round).find(({ ref }) => ref.digest === digest)?.wire;
+  recent({ place: round, author, digest }: RecordName): Uint8Array | undefined {
+    return this.#dag.blocks
+      .at(round)
+      .find(({ ref }) => ref.digest === digest && ref.author === (author ?? ref.author))?.wire;
   }
 
   newest(): Value {
@@ -266,7 +268,7 @@ export class DagParticipant implements Consensus {
         return void this.#step.effects.push({
           type: "serve-records",
           peer,
-          names: message.refs.filter((ref) => !this.#dag.blocks.isMisnamed(ref)).map(nameOf),
+          names: message.refs.map(nameOf),
         });
       case "blocks":
         return this.#applyAll(peer, this.#intake.onFetched(peer, message.wires), nowMs);

@@ -44,7 +44,7 @@ export class PeerRequests {
           this.#pushGrace.mayArrive(ref) ? this.#queueingMs : 0,
         ),
     });
-    this.stateTransfer = new StateTransfer(random);
+    this.stateTransfer = new StateTransfer(random, undefined, f);
   }
 
   /** Records an input, before the state machine takes it. */

@@ -18,8 +18,8 @@ export interface CommitRecord extends LogRecord {
 export type DagRecord = BlockRecord | CommitRecord;
 
 /** Returns the name by which the log finds a block. */
-export function nameOf({ round, digest }: Ref): RecordName {
-  return { place: round, digest };
+export function nameOf({ round, author, digest }: Ref): RecordName {
+  return { place: round, author, digest };
 }
 
 /** Returns the log record of a block. */

@@ -248,22 +248,35 @@ describe("recovery of what a host has signed", () => {
     assert.deepEqual([store.recoveredUntil, (await opened()).store.recoveredUntil], [0, 1]);
   });
 
-  test("the store serves blocks of any age, also after restarts", async () => {
-    let store: HostStore = (await opened()).store;
-    const config = configOf(ruleOf("three", 4, 1));
-    const [block] = fullRounds(config, 1)[0] ?? [];
-    assert.ok(block !== undefined);
-    store.append({ type: "log", record: blockRecord(block) });
-    await store.sync();
-    const names = [nameOf(block.ref), { place: block.ref.round, digest: "ab".repeat(32) }];
-    for (const horizon of [1, limits.gcRounds, limits.gcRounds + 1, 1000]) {
-      store.writeState([], initialState(network), horizon);
-      const wires: readonly Uint8Array[] = await store.records(names, () => undefined);
-      const given = wires.map((wire): boolean => Buffer.compare(wire, block.wire) === 0);
-      assert.deepEqual(given, [true], `at horizon ${horizon}`);
-      store = (await opened()).store;
-    }
-  });
+  for (const horizons of [
+    [1, limits.gcRounds, limits.gcRounds + 1, 1000],
+    [1000, 1000],
+  ])
+    test(`the store serves blocks of any age by their full names only, across restarts from horizon ${horizons[0]}`, async () => {
+      let store: HostStore = (await opened()).store;
+      const config = configOf(ruleOf("three", 4, 1));
+      const [block] = fullRounds(config, 1)[0] ?? [];
+      assert.ok(block !== undefined);
+      store.append({ type: "log", record: blockRecord(block) });
+      const name = nameOf(block.ref);
+      const samePrefix = { ...name, digest: name.digest.slice(0, 16).padEnd(64, "0") };
+      const other = blockRecord(fullRounds(config, 1)[0]?.[1] ?? assert.fail());
+      store.append({ type: "log", record: { ...other, name: samePrefix } });
+      await store.sync();
+      const names = [
+        name,
+        samePrefix,
+        { ...name, author: 2 },
+        { ...name, digest: "ab".repeat(32) },
+      ];
+      for (const horizon of horizons) {
+        store.writeState([], initialState(network), horizon);
+        const wires: readonly Uint8Array[] = await store.records(names, () => undefined);
+        const given = wires.map((wire): boolean => Buffer.compare(wire, block.wire) === 0);
+        assert.deepEqual(given, [true], `at horizon ${horizon}`);
+        store = (await opened()).store;
+      }
+    });
 });
 
 /** A disk that knows which of its files are open. */

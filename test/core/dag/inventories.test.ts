@@ -109,3 +109,14 @@ test("a peer that restarts without a block that it advertised is asked for its i
   stalled.run(needed, 10);
   assert.equal(stalled.count(needed), 6);
 });
+
+test("a writer that lags too far to admit blocks requests none", () => {
+  const stalled = new Stalled();
+  stalled.run(twinChain(world, 1, 0), 5, 0);
+  const requested = (honest[10] ?? []).slice(1).map(({ header: { author, round, parents } }) => {
+    const commitVotes = [{ index: 1000, digest: config.group }];
+    stalled.machine.step(pushed(forge(config, { author, round, parents, commitVotes })), 9000);
+    return stalled.machine.admission.missing().length;
+  });
+  assert.deepEqual(requested, [1, 0]);
+});

@@ -160,6 +160,20 @@ describe("state transfer (dag.md §11)", () => {
     assert.ok(asked.filter((peer) => peer === 3).length <= 1, `${asked}`);
   });
 
+  test("the timeout for commits grows if f+1 peers were slow, but not if one was", () => {
+    const timeouts = [[1], [1, 2]].map((slow) => {
+      const stateTransfer = new StateTransfer(new Prng(1), undefined, 1);
+      for (const peer of slow) {
+        stateTransfer.next(state([peer]), peer * 10_000);
+        stateTransfer.next(state([]), peer * 10_000 + 8000);
+        stateTransfer.settleRequest(Author(peer));
+      }
+      stateTransfer.next(state([3]), 50_000);
+      return (stateTransfer.wakeAtMs(50_000) ?? 0) - 50_000;
+    });
+    assert.deepEqual(timeouts, [3000, 16_000]);
+  });
+
   test("peers that once had nothing to send are asked again, although another one always sends a little", () => {
     const stateTransfer = new StateTransfer(new Prng(1));
     let lastIndex = 10;

@@ -167,7 +167,10 @@ describe("the links of a writer", () => {
       digest: name.digest as Digest,
     }));
     const served = says(1, { type: "fetch", refs }).find((one) => one.type === "serve-records");
-    assert.deepEqual(served?.names, [name]);
+    assert.deepEqual(
+      served?.names.filter((one) => host.recent(one) !== undefined),
+      [name],
+    );
   });
 
   test("a host that signed since its start ignores claims of a peer to be far ahead", () => {

@@ -83,7 +83,7 @@ const checks: Readonly<Record<string, (rows: readonly Row[]) => void>> = {
   },
 };
 
-test("benchmarks run, and do the work that they measure", { timeout: 300_000 }, async () => {
+test("benchmarks run, and do the work that they measure", async () => {
   const { stdout } = await run(process.execPath, [main, "--small", "--json", ...only, ...names], {
     maxBuffer: 1 << 24,
   });

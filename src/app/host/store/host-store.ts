@@ -5,7 +5,6 @@ import {
   assert,
   bigEndian,
   defined,
-  limits,
   type Result,
   unreachable,
 } from "../../../core/base/index.ts";
@@ -51,6 +50,7 @@ import { BatchArchive } from "./log/batch-archive.ts";
 import { CertificateCopies } from "./log/certificate-copies.ts";
 import { dropHistory, type HistoryCutoff } from "./log/drop-history.ts";
 import { LogIndex } from "./log/log-index.ts";
+import { readNamedRecords } from "./log/named-records.ts";
 import { PastBatches } from "./log/past-batches.ts";
 import { decodeLogPosition, encodeLogPosition, isBefore } from "./log/positions.ts";
 import { lastCertified, lastDue } from "./stored-state.ts";
@@ -269,21 +269,8 @@ export class HostStore {
     names: readonly RecordName[],
     recent: (name: RecordName) => Uint8Array | undefined,
   ): Promise<Uint8Array[]> {
-    const records: Uint8Array[] = [];
-    let bytes = 0;
-    for (const name of names) {
-      const record = recent(name) ?? (await this.#read(name));
-      if (record === undefined) continue;
-      bytes += record.length;
-      if (bytes > limits.fetchBytesMax && records.length > 0) break;
-      records.push(record);
-    }
-    return records;
-  }
-
-  async #read(name: RecordName): Promise<Uint8Array | undefined> {
-    const position = this.#index.positionOf(name);
-    return position && (await this.#log.read(position)).bytes;
+    const protocol = defined(this.#protocol, "a host recovers before it serves records");
+    return readNamedRecords(names, { recent, protocol, index: this.#index, log: this.#log });
   }
 
   /** Drops the history before an epoch. A quorum must store the state with which that epoch began. */

@@ -3,7 +3,7 @@ import { type LogRecord, type RecordName, recordKey } from "../../../../core/con
 import { type Position, type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { encodeBatchEntry } from "./batch-entry.ts";
 import { isBefore } from "./positions.ts";
-import { encodeRoundEntry, findStoredPosition } from "./record-index.ts";
+import { encodeRoundEntry, findStoredPositions } from "./record-index.ts";
 
 /** Rounds below the horizon that stay in memory, since peers that are one batch behind request their records. */
 const servedRounds = limits.gcRounds;
@@ -85,9 +85,10 @@ export class LogIndex {
     return this.#entries.length > 0;
   }
 
-  /** Returns the log position of a record, however old it is. */
-  positionOf(name: RecordName): Position | undefined {
-    return this.#positionInMemory(name) ?? findStoredPosition(this.#scope, name);
+  /** Returns the log positions that may hold a record, however old it is. */
+  positionsOf(name: RecordName): readonly Position[] {
+    const position = this.#positionInMemory(name);
+    return position === undefined ? findStoredPositions(this.#scope, name) : [position];
   }
 
   /**

@@ -13,7 +13,7 @@ import type { RecordName } from "../../../../core/consensus/index.ts";
 import type { Position, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 
-/** Bytes of a digest that distinguish the records of a round. The receiver of a record checks the whole digest. */
+/** Bytes of a digest that the index keeps. A faulty writer can make two records with the same prefix. */
 const prefixBytes = 8;
 /** Most records indexed for one round: one per writer, plus capacity for the equivocations of Byzantine writers. */
 const recordsMax = 4 * limits.committeeWritersMax;
@@ -59,25 +59,27 @@ export function encodeRoundEntry(
   round: number,
   records: Iterable<{ readonly name: RecordName; readonly position: Position }>,
 ): [string, Uint8Array] {
-  const positions = new Map(
-    readRoundIndex(scope, round).map(({ prefix, position }) => [prefix, position]),
+  const added = [...records].map(({ name, position }) => ({ prefix: prefixOf(name), position }));
+  const byPosition = new Map(
+    [...readRoundIndex(scope, round), ...added].map((record) => [
+      `${record.position.segment}:${record.position.offset}`,
+      record,
+    ]),
   );
-  for (const { name, position } of records)
-    if (positions.size < recordsMax) positions.set(prefixOf(name), position);
-  const rows: Value[] = [...positions].map(([prefix, { segment, offset }]) => [
-    fromHex(prefix),
-    segment,
-    offset,
-  ]);
+  const rows: Value[] = [...byPosition.values()]
+    .slice(0, recordsMax)
+    .map(({ prefix, position: { segment, offset } }) => [fromHex(prefix), segment, offset]);
   return [logKeys.round(round, scope.epoch), encode(rows)];
 }
 
 /**
- * Returns the log position of a record that left memory, however old. A host must be able to get any record that it
- * needs from an honest host that has it: a Byzantine writer's block may reference a very old block that it sent to no
- * other host.
+ * Returns the log positions that may hold a record that left memory, newest first. A host must be able to get any record
+ * that it needs from an honest host that has it: a Byzantine writer's block may reference a very old block that it sent
+ * to no other host.
  */
-export function findStoredPosition(scope: IndexScope, name: RecordName): Position | undefined {
-  const prefix = prefixOf(name);
-  return readRoundIndex(scope, name.place).find((record) => record.prefix === prefix)?.position;
+export function findStoredPositions(scope: IndexScope, name: RecordName): Position[] {
+  return readRoundIndex(scope, name.place)
+    .filter(({ prefix }) => prefix === prefixOf(name))
+    .map(({ position }) => position)
+    .reverse();
 }
