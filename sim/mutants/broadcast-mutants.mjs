@@ -370,4 +370,25 @@ export const broadcastMutants = [
     says: "catch-up: one slow peer sets the timeout",
     test: "core/replica/host-parts",
   },
+  {
+    file: "app/host/node/roles/reader.js",
+    find: ' || code === "HISTORY_GONE"',
+    put: "",
+    says: "dropped history: a host learns of no later epoch",
+    test: "walk/dropped-history",
+  },
+  {
+    file: "app/host/committee/snapshot-service.js",
+    find: " || this.#deps.fetcher.overdueList !== undefined",
+    put: "",
+    says: "dropped history: a host waits for a change list forever",
+    test: "walk/dropped-history",
+  },
+  {
+    file: "app/host/sync/snapshot-fetcher.js",
+    find: "load(a) - load(b)",
+    put: "0",
+    says: "dropped history: a slow server collects the requests for a snapshot",
+    test: "app/sync/snapshot-fetcher",
+  },
 ];

@@ -86,6 +86,8 @@ const introducedIn = {
   certifiedResharing: 5,
   /** A reader's conviction and its pardon outlast epochs and further proofs. A split removes all evidence. */
   lastingVerdicts: 5,
+  /** A split removes the outcomes of the clients' records after its checkpoint. */
+  splitAppends: 5,
   /** After the first epoch, an invalid header convicts nobody: it may be from an abandoned epoch with the same number. */
   rivalEpochs: 5,
   /** No message counts for an import whose epoch has ended. */

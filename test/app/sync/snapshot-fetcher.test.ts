@@ -39,3 +39,29 @@ test("a transfer continues after stored pieces, however long it took to verify t
     server.close();
   }
 });
+
+test("a server that holds its responses back gets only its share of the open requests", async (t) => {
+  const pieces = Array.from({ length: 60 }, (_, i) => Buffer.from(`piece ${i}`));
+  const list = encodeSnapshotList({ epoch: 1, pieces: pieces.map(snapshotRef) });
+  const offer = { ...snapshotRef(list), epoch: 1 };
+  const held: (() => void)[] = [];
+  let requests = 0;
+  const server = createServer(({ url = "" }, response) => {
+    const respond = () =>
+      void response.end(pieces.find((one) => url.includes(snapshotRef(one).digest)));
+    if (url.startsWith("/slow")) held.push(respond);
+    else respond();
+    if (++requests === pieces.length) for (const release of held) release();
+  });
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+  t.after(() => server.close().closeAllConnections());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const files = {
+    read: async ({ digest }: typeof offer) => (digest === offer.digest ? list : undefined),
+    syncPiece: async () => undefined,
+    put: async () => undefined,
+  } as unknown as SnapshotFiles;
+  const servers = () => [`${url}/slow`, `${url}/fast`];
+  assert.equal(await new SnapshotFetcher(offer, { servers, files, signal: t.signal }).run(), true);
+  assert.equal(held.length, 3);
+});

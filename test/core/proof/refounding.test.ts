@@ -213,12 +213,16 @@ describe("only administrators can refound a network", () => {
     assert.deepEqual([gone.includes(early), gone.includes(late)], [false, true]);
   });
 
-  test("a split keeps no evidence, which its members may know to different extents", () => {
+  test("a split keeps no evidence or later records, which its members may know to different extents", () => {
     const { network, log, document } = lost();
     const next = founded(network, signRefounding(document, [anna, ben]));
     const at = { ...next.parent?.at, refounded: undefined };
     const group = { ...next, epoch: 0, parent: { ...next.parent, at } } as never;
-    const keys = [stateKeys.evidence(network.group), stateKeys.offence(network.group)];
+    const keys = [
+      stateKeys.evidence(network.group),
+      stateKeys.offence(network.group),
+      stateKeys.appended(1),
+    ];
     const goneAt = (protocol: number): boolean[] => {
       const store = new SimStateStore((work) => queueMicrotask(work));
       const state = encodeState({ ...initialState(network), log: log.frontier, protocol });
@@ -229,7 +233,7 @@ describe("only administrators can refound a network", () => {
       const writes = new Map(splitWrites(store, group));
       return keys.map((key) => writes.has(key));
     };
-    assert.deepEqual([...goneAt(4), ...goneAt(5)], [false, false, true, true]);
+    assert.deepEqual([...goneAt(4), ...goneAt(5)], [false, false, false, true, true, true]);
   });
 
   test("a committee that certified nothing can be replaced too, from where it began", () => {

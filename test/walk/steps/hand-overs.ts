@@ -36,6 +36,19 @@ async function restartAtEnd(world: World, random: Prng): Promise<void> {
   await Promise.all([endEpoch(world), restart()]);
 }
 
+/** A writer misses the ends of two epochs. Between them, it runs too briefly to catch up. */
+async function returnBriefly(world: World, random: Prng): Promise<void> {
+  const [late] = twoHonest(world.model, random);
+  for (let i = 0; i < 2; i++) {
+    await kill(world, late);
+    await endEpoch(world);
+    await sleep(10_000);
+    await start(world, late);
+    await sleep(random.below(2000));
+  }
+  await signsAgain(world, late);
+}
+
 /**
  * A writer misses a write, and two others that have it leave in the same epoch. The new writers cannot reach them,
  * and so depend on those that stay. They may be late, but nobody may read an older value.
@@ -73,6 +86,12 @@ export const handOvers = {
     isSteady: true,
     when: (model) => isCalm(model) && mayLie(model),
     run: restartAtEnd,
+  },
+  "a writer returns briefly between the ends of two epochs": {
+    weight: 2,
+    isSteady: true,
+    when: (model) => isCalm(model) && mayLie(model),
+    run: returnBriefly,
   },
   "replace two writers while a third one lacks a register": {
     weight: 2,

@@ -13,14 +13,14 @@ import { start, stop } from "./accidents.ts";
 const splitMs = 120_000;
 
 /** Runs a command with the home of a host, as its operator does. */
-const operate = (world: World, host: string, ...args: readonly string[]): Promise<string> =>
+export const operate = (world: World, host: string, ...args: readonly string[]): Promise<string> =>
   world.run([...args, "--home", world.host(host).home]);
 
 /**
  * Two writers agree to go on without the others, which are down or already a group of their own. The second may have
  * newer updates. Then it must propose.
  */
-async function found(world: World, members: readonly string[]): Promise<void> {
+export async function found(world: World, members: readonly string[]): Promise<void> {
   const [first = "", second = ""] = members;
   // Somebody waits for the order, and in vain.
   const waits = operate(world, first, "log", "append", "waits").catch(() => undefined);

@@ -49,6 +49,8 @@ const pollEveryMs = 2000;
  * milliseconds.
  */
 const snapshotRetryMs = 300_000;
+/** The least progress for which a follower keeps replaying a history that may be gone. A faulty source can trickle it. */
+const replayRateMin = { commits: 200, ms: 6000 };
 /** Backoff between requests for history and directories that only an unresponsive source may still have. */
 const pastRetryMs = { firstMs: 1000, maxMs: 3_600_000 };
 
@@ -91,6 +93,7 @@ export class SnapshotService implements Service {
    */
   #adopting: Promise<void> = Promise.resolve();
   #running: Promise<unknown> = Promise.resolve();
+  #isReplayStuck = false;
   /** Whether this host lacks the snapshot of an epoch that should have one. */
   isMissing = false;
 
@@ -254,14 +257,14 @@ export class SnapshotService implements Service {
 
   /**
    * Whether a follower should use a snapshot to reach the beginning of an epoch: it is more than `replay_max` batches
-   * behind, or the batches are no longer available.
+   * behind, or cannot replay them.
    */
   #isFarBehind(epoch: number): boolean {
     const { reader } = this.#deps;
     const startCommit = epochOf(this.#deps.newest, epoch)?.parent?.at.commit.index;
     if (reader === undefined || startCommit === undefined) return false;
     const { replay_max: replayMax } = this.#deps.config.sync;
-    return startCommit > reader.lastCommit + (reader.isHistoryGone ? 0 : replayMax);
+    return startCommit > reader.lastCommit + (this.#isReplayStuck ? 0 : replayMax);
   }
 
   async #pollForSnapshot(): Promise<void> {
@@ -269,7 +272,7 @@ export class SnapshotService implements Service {
     let retryAtMs = 0;
     while (!this.#isStopped && reader !== undefined && reader.upgradeRequired === undefined) {
       // Without the history, only a snapshot helps.
-      const isDue = performance.now() >= retryAtMs || reader.isHistoryGone;
+      const isDue = performance.now() >= retryAtMs || this.#isReplayStuck;
       const offer = isDue ? await this.#findOffer() : undefined;
       if (offer !== undefined) {
         reader.isPaused = true;
@@ -277,8 +280,16 @@ export class SnapshotService implements Service {
         retryAtMs = performance.now() + snapshotRetryMs;
       }
       reader.isPaused = false;
-      await this.#pause();
+      await this.#watchReplay(reader);
     }
+  }
+
+  /** Judges the replay by its progress. Counting the sources' claims would let a faulty or absent one decide. */
+  async #watchReplay(reader: ReaderRole): Promise<void> {
+    const mayBeGone = reader.mayLackHistory || this.#deps.fetcher.overdueList !== undefined;
+    const goal = reader.state.commit.index + replayRateMin.commits;
+    await this.#pause(mayBeGone ? replayRateMin.ms : pollEveryMs);
+    this.#isReplayStuck = mayBeGone && reader.state.commit.index < goal;
   }
 
   /** Returns an offered snapshot that is far ahead of this host. */

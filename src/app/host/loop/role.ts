@@ -41,8 +41,8 @@ export interface WriterRole extends Role {
 /** The interface for services that run only on readers. */
 export interface ReaderRole extends Role {
   readonly lastCommit: number;
-  /** Whether the next batches are no longer available. True once f+1 sources report it, since one of them is honest. */
-  readonly isHistoryGone: boolean;
+  /** Whether a configured source, honest or not, has claimed in this epoch that it dropped the next batches. */
+  readonly mayLackHistory: boolean;
   /** Whether requests for new commits are paused, because a snapshot may let this host catch up faster. */
   isPaused: boolean;
   /** Why this release cannot follow the network any further; `undefined` while it can. */

@@ -54,6 +54,8 @@ export class SnapshotFetcher {
   readonly #signal: AbortSignal;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
   readonly #ranking = new SourceRanking(snapshotPolicy);
+  /** The server of each open request. Bound: `concurrentPieces`. */
+  readonly #busy: string[] = [];
   /** When the last piece arrived or was found on the disk. */
   #lastProgressMs = 0;
   #deadlineMs = pieceDeadline.firstMs;
@@ -116,9 +118,11 @@ export class SnapshotFetcher {
     return false;
   }
 
+  /** Chooses a server with the fewest open requests, so that a slow one cannot collect them all. */
   #chooseServer(): string | undefined {
     const available = this.#servers().filter((server) => !this.#ranking.isAvoided(server));
-    return available[this.#random.below(Math.max(1, available.length))];
+    const load = (server: string): number => this.#busy.filter((one) => one === server).length;
+    return this.#random.shuffled(available).toSorted((a, b) => load(a) - load(b))[0];
   }
 
   async #requestPiece(
@@ -127,9 +131,11 @@ export class SnapshotFetcher {
   ): Promise<Uint8Array | undefined> {
     const [startedMs, deadlineMs] = [performance.now(), this.#deadlineMs];
     const options = { timeoutMs: 5000, deadlineMs, signal: this.#signal };
+    this.#busy.push(server);
     const response = await call(server, snapshotPieceEndpoint, { digest, bytes }, options).catch(
       () => undefined,
     );
+    this.#busy.splice(this.#busy.indexOf(server), 1);
     if (response === undefined) this.#ranking.record(server, "failed");
     else if (sha256(response) === digest) return response;
     else this.#ranking.record(server, "invalid");

@@ -1,6 +1,6 @@
 import { type Fault, ok, Prng, type PublicKey, type Result } from "../../../../core/base/index.ts";
 import type { Broadcast, BroadcastOptions, Progress } from "../../../../core/broadcast/index.ts";
-import type { Network } from "../../../../core/committee/index.ts";
+import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import type { MirrorEvent, MirrorState } from "../../../../core/mirror/index.ts";
 import type {
@@ -65,11 +65,7 @@ export class Reader implements ReaderRole, Service {
   #isStarted = false;
   /** Whether requests for new commits are paused, because a state snapshot may take this host further. */
   isPaused = false;
-  /**
-   * Configured sources that no longer have the batches that this host needs next. Bound: the configured sources;
-   * cleared by the next response with new commits.
-   */
-  readonly #withoutHistory = new Set<string>();
+  mayLackHistory = false;
   /** Configured sources that had nothing newer. Bound: the configured sources. */
   readonly #withoutNewCommits = new Set<string>();
   /** Calls for an older checkpoint since the running request for one began; 0 if none is running. */
@@ -195,12 +191,6 @@ export class Reader implements ReaderRole, Service {
 
   get lastCommit(): number {
     return this.#machine.lastCommit.index;
-  }
-
-  /** Whether the next batches are no longer available: f+1 sources say so, and one of them is honest. */
-  get isHistoryGone(): boolean {
-    const needed = Math.min(this.#sources.length, this.#storage.network.faults.f + 1);
-    return this.#withoutHistory.size >= needed;
   }
 
   resumeExecution(): void {
@@ -356,11 +346,12 @@ export class Reader implements ReaderRole, Service {
 
   async #onRefusal(source: string, code: string): Promise<void> {
     if (code === "OTHER_GROUP") await this.#fetchSplits(source);
-    if (code === "OTHER_EPOCH") await this.#fetchHops(source);
-    if (code === "HISTORY_GONE" && this.#sources.includes(source)) this.#withoutHistory.add(source);
+    if (code === "HISTORY_GONE" && this.#sources.includes(source)) this.mayLackHistory = true;
+    // The snapshot that replaces the history may be of an epoch that this host does not know yet.
+    if (code === "OTHER_EPOCH" || code === "HISTORY_GONE") await this.#fetchHops(source);
   }
 
-  /** Fetches the hops (epoch-change proofs) from a source that claims a later epoch, and advances if they verify. */
+  /** Fetches the hops (epoch-change proofs) from a source that may be in a later epoch, and advances if they verify. */
   async #fetchHops(source: string): Promise<void> {
     const trust = { network: this.#newest, verifier: this.#verifier };
     const { signal } = this.#poller;
@@ -399,7 +390,7 @@ export class Reader implements ReaderRole, Service {
 
   get #followedEpoch(): FollowedEpoch {
     const { group, epoch } = this.#storage.network;
-    const known = this.#newest.group === group ? this.#newest.epoch : epoch;
+    const known = lineageOf(this.#newest).findLast((one) => one.group === group)?.epoch ?? epoch;
     return { group, epoch, known };
   }
 
@@ -438,7 +429,6 @@ export class Reader implements ReaderRole, Service {
 
   #onProcessed(source: string, fault: Fault | undefined): void {
     if (fault === undefined) {
-      this.#withoutHistory.clear();
       this.#upstream = source;
       this.#contactMs = performance.now();
       this.#opinions.record(source, "ok", "its responses verify");

@@ -90,6 +90,7 @@ function* keysToRemove(
     [logSpaces.batch, commit.index + 1],
     [logSpaces.certificate, commit.index + 1],
     [keySpaces.messages, messages],
+    ...(hasRule("splitAppends", state) ? [[keySpaces.appended, commit.index + 1] as const] : []),
   ];
   for (const [space, from] of firstRemoved)
     yield* keysInRange(store, `${space}/${padded(from)}`, `${space}0`);

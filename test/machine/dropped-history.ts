@@ -1,0 +1,89 @@
+// Lets a host return after the writers have dropped the history that it missed. The argument names the story.
+import { editConfig } from "../support/hosts/edit-config.ts";
+import "./install.ts";
+import assert from "node:assert/strict";
+import { mock } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { ContentFetcher } from "../../src/app/host/content/index.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
+import { defined } from "../../src/core/base/index.ts";
+import { reconfigure, start, stop } from "../walk/steps/accidents.ts";
+import { endEpoch } from "../walk/steps/members.ts";
+import { found, operate } from "../walk/steps/split.ts";
+import { statusOf, World } from "../walk/world.ts";
+import { life } from "./events.ts";
+import { simulated } from "./ground.ts";
+
+// Loading a module takes real time, in which the simulated one would go on.
+await Promise.all(allCommands.map(({ load }) => load()));
+
+async function passEpoch(world: World): Promise<void> {
+  const directory = await world.tree(new Map([["file", `${world.model.epoch}`]]));
+  await world.type("publish", directory, "tree", "--key", world.net.publisherKey);
+  await endEpoch(world);
+  await sleep(10_000);
+}
+
+/** What happens until r0 returns. */
+const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
+  async staleHop(world) {
+    await stop(world, "r0");
+    await passEpoch(world);
+    await start(world, "r0");
+    await sleep(1500);
+    await stop(world, "r0");
+    await passEpoch(world);
+  },
+  async changeList(world) {
+    const { changes } = ContentFetcher.prototype;
+    mock.method(
+      ContentFetcher.prototype,
+      "changes",
+      function (this: ContentFetcher, ...args: Parameters<typeof changes>) {
+        return life()?.name === "r0" ? new Promise(() => undefined) : changes.apply(this, args);
+      },
+    );
+    mock.method(ContentFetcher.prototype, "prefetch", async () => undefined);
+    await passEpoch(world);
+    await stop(world, "r0");
+    mock.restoreAll();
+    for (let i = 0; i < 3; i++) await passEpoch(world);
+  },
+  async split(world) {
+    await stop(world, "r0");
+    await passEpoch(world);
+    for (const name of ["w2", "w3"]) await stop(world, name);
+    await found(world, ["w0", "w1"]);
+    await start(world, "r0");
+    await sleep(10_000);
+    const { url } = world.host("w0");
+    const { group } = defined(await statusOf(url), "a status");
+    await operate(world, "r0", "split", "follow", group, "--from", url);
+    await stop(world, "r0");
+    await operate(world, "w0", "epoch", "end", ...world.signing());
+  },
+  async soleSource(world) {
+    await stop(world, "r0");
+    await passEpoch(world);
+    for (const name of ["w1", "w2", "w3"]) await stop(world, name);
+  },
+};
+
+await simulated.play(1, async () => {
+  const world = await World.start({ seed: 1, consensus: "dag" }, simulated);
+  try {
+    for (const name of world.model.writers)
+      await reconfigure(world, name, (home) =>
+        editConfig(home, { retain: { history: "epoch", heights: "1", every_s: 5 } }),
+      );
+    await defined(stories[process.argv[2] ?? ""], "a story")(world);
+    await start(world, "r0");
+    await sleep(60_000);
+    const response = await fetch(`${world.host("r0").url}/tree/file`);
+    assert.equal(await response.text(), `${world.model.epoch - 1}`);
+    assert.deepEqual(simulated.failures, []);
+  } finally {
+    await world.close();
+  }
+});
+process.exit(0);

@@ -1,0 +1,17 @@
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { thrifty } from "../support/scope.ts";
+
+const main = fileURLToPath(new URL("../machine/dropped-history.js", import.meta.url));
+
+for (const [story, title] of Object.entries({
+  staleHop: "it knows only the first of two later epochs",
+  changeList: "it has the commits of its epoch, but lacks a change list",
+  split: "it follows a group that split off in a later epoch",
+  soleSource: "one source is left",
+}))
+  test(`a host starts from a snapshot if the history is gone, and ${title}`, async () => {
+    await promisify(execFile)(process.execPath, [...thrifty, main, story]);
+  });
