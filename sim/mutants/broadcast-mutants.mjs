@@ -391,4 +391,25 @@ export const broadcastMutants = [
     says: "dropped history: a slow server collects the requests for a snapshot",
     test: "app/sync/snapshot-fetcher",
   },
+  {
+    file: "app/host/committee/epoch-discovery.js",
+    find: "hop.from !== this.#newest || ",
+    put: "",
+    says: "epoch discovery: a refounding replaces a stored hop",
+    test: "app/committee/refounding-service",
+  },
+  {
+    file: "app/host/committee/epoch-discovery.js",
+    find: "> from.faults.f",
+    put: "> 0",
+    says: "epoch discovery: one lost writer blocks a refounding",
+    test: "app/committee/refounding-service",
+  },
+  {
+    file: "app/host/node/epoch.js",
+    find: "storage.discovery.onClaim(",
+    put: "reader ?? storage.discovery.onClaim(",
+    says: "epoch discovery: a writer that follows ignores claims",
+    test: "walk/dropped-history",
+  },
 ];

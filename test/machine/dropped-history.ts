@@ -7,8 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ContentFetcher } from "../../src/app/host/content/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { defined } from "../../src/core/base/index.ts";
-import { reconfigure, start, stop } from "../walk/steps/accidents.ts";
-import { endEpoch } from "../walk/steps/members.ts";
+import { reconfigure, signsAgain, start, stop } from "../walk/steps/accidents.ts";
+import { endEpoch, joined } from "../walk/steps/members.ts";
 import { found, operate } from "../walk/steps/split.ts";
 import { statusOf, World } from "../walk/world.ts";
 import { life } from "./events.ts";
@@ -61,6 +61,23 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await operate(world, "r0", "split", "follow", group, "--from", url);
     await stop(world, "r0");
     await operate(world, "w0", "epoch", "end", ...world.signing());
+  },
+  async replacedSources(world) {
+    await stop(world, "r0");
+    await stop(world, "w3");
+    await editConfig(world.host("w3").home, { sync: { from: [world.host("w0").url] } });
+    await passEpoch(world);
+    await start(world, "w3");
+    await sleep(3500);
+    await stop(world, "w3");
+    for (const old of ["w1", "w2"])
+      await joined(world, `${old}b`, (request) => ["replace", old, request]);
+    await passEpoch(world);
+    await sleep(20_000);
+    for (const name of ["w0", "w1", "w2"]) await stop(world, name);
+    await start(world, "w3");
+    await sleep(60_000);
+    await signsAgain(world, "w3");
   },
   async soleSource(world) {
     await stop(world, "r0");

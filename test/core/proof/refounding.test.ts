@@ -1,97 +1,28 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SimStateStore } from "../../../sim/index.ts";
-import { createSignatures } from "../../../sim/kernel/crypto.ts";
-import { RefoundingService, storeHops } from "../../../src/app/host/committee/index.ts";
 import { splitWrites } from "../../../src/app/host/store/epochs/split-writes.ts";
-import { readContest, readHops, storeContest } from "../../../src/app/host/store/index.ts";
-import { limits, type PublicKey } from "../../../src/core/base/index.ts";
-import {
-  type JoinRequest,
-  type Member,
-  type Network,
-  networkOf,
-  signJoinRequest,
-} from "../../../src/core/committee/index.ts";
-import { inclusionProof, type Signer, sha256 } from "../../../src/core/crypto/index.ts";
-import { dag, dagGenesisSettings } from "../../../src/core/dag/index.ts";
+import type { Network } from "../../../src/core/committee/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
 import { encodeLeaf, encodeState, stateKeys } from "../../../src/core/mirror/index.ts";
 import { encodeConviction } from "../../../src/core/mirror/records.ts";
 import {
   addRefoundingSignatures,
   isAliveAfter,
-  type Refounding,
   readRefounding,
   signRefounding,
 } from "../../../src/core/proof/index.ts";
 import { initialState } from "../../../src/core/replica/index.ts";
-import { Log } from "../../support/mirror/made-log.ts";
-
-const { signer, verifier } = createSignatures(true);
-const [anna, ben, cleo, stranger] = ["anna", "ben", "cleo", "stranger"].map(signer) as [
-  Signer,
-  Signer,
-  Signer,
-  Signer,
-];
-
-function member(i: number): Member {
-  const key = (role: string): PublicKey => signer(`${i} ${role}`).publicKey;
-  return {
-    name: `w${i}`,
-    address: `w${i}:1`,
-    http: `http://w${i}`,
-    labels: {},
-    nodeKey: key("node"),
-    blockKey: key("block"),
-    cosignKey: key("cosign"),
-  };
-}
-
-function requestOf(network: Network, i: number): JoinRequest {
-  const keys = { node: signer(`${i} node`), block: signer(`${i} block`) };
-  return signJoinRequest(network.group, member(i), { ...keys, cosign: signer(`${i} cosign`) });
-}
-
-/** A network that lost three of four writers. The last one has one certified checkpoint. */
-function lost(): { readonly network: Network; readonly log: Log; readonly document: Refounding } {
-  const made = networkOf(
-    {
-      name: "lost",
-      timeMs: 1,
-      ...dagGenesisSettings(4),
-      publishers: [],
-      writers: [0, 1, 2, 3].map(member),
-      administrators: [anna, ben, cleo].map(({ publicKey }) => publicKey),
-      threshold: 2,
-    },
-    [dag],
-  );
-  assert.ok(made.ok);
-  const network = made.value;
-  const log = new Log({ network, cosigner: (i) => signer(`${i} cosign`) });
-  const leaf = encodeLeaf({
-    kind: "commit",
-    index: 7,
-    digest: sha256(Buffer.from("seven")),
-    tsMs: 5,
-  });
-  const leafIndex = log.add(leaf);
-  log.add(Buffer.from("the state"));
-  const members = [0, 4, 5, 6].map(member);
-  const document = {
-    group: network.group,
-    epoch: 0,
-    note: log.note(),
-    leafIndex,
-    leaf,
-    timeMs: 200_000,
-    hashes: inclusionProof(leafIndex, log.frontier.size, log.read),
-    configuration: { ...network.configuration, epoch: 1, members },
-    joining: [4, 5, 6].map((i) => requestOf(network, i)),
-  };
-  return { network, log, document };
-}
+import {
+  anna,
+  ben,
+  cleo,
+  lost,
+  member,
+  requestOf,
+  stranger,
+  verifier,
+} from "../../support/mirror/lost-network.ts";
 
 function founded(network: Network, wire: Uint8Array): Network {
   const said = readRefounding({ network, verifier }, wire);
@@ -137,27 +68,6 @@ describe("only administrators can refound a network", () => {
       return checks;
     };
     assert.equal(checksFor(50), checksFor(1));
-  });
-
-  test("a host does not follow a refounding from the future", (t) => {
-    const { network, document } = lost();
-    const wire = signRefounding(document, [anna, ben]);
-    const hops = [{ from: network, to: founded(network, wire), wire }];
-    const clock = t.mock.method(Date, "now");
-    const isFollowedAt = (nowMs: number): boolean => {
-      clock.mock.mockImplementation(() => nowMs);
-      const store = { state: new SimStateStore((work) => queueMicrotask(work)) };
-      return storeHops(hops, {
-        store,
-        heads: {},
-        log: { warn: () => undefined },
-        verifier,
-      } as never);
-    };
-    assert.deepEqual([document.timeMs - 3_600_000, document.timeMs].map(isFollowedAt), [
-      false,
-      true,
-    ]);
   });
 
   test("a refounding from a commit that is not in the certified log is refused", () => {
@@ -242,7 +152,11 @@ describe("only administrators can refound a network", () => {
     const again = {
       ...document,
       epoch: 1,
-      configuration: { ...document.configuration, epoch: 2, members: [4, 5, 6, 7].map(member) },
+      configuration: {
+        ...document.configuration,
+        epoch: 2,
+        members: [4, 5, 6, 7].map((i) => member(i)),
+      },
       joining: [requestOf(network, 7)],
       timeMs: document.timeMs + 1,
     };
@@ -252,39 +166,5 @@ describe("only administrators can refound a network", () => {
     const parent = next.parent ?? assert.fail();
     const elsewhere = { ...next, parent: { ...parent, at: { ...parent.at, note: "its own" } } };
     assert.equal(founded(elsewhere, signRefounding(again, [ben, cleo])).epoch, 2);
-  });
-});
-
-describe("what a host acknowledges about a refounding is durable", () => {
-  const { network, document } = lost();
-  /** A store that makes nothing durable by itself. */
-  const idleStore = (): SimStateStore => new SimStateStore(() => undefined);
-  const serviceOn = (state: SimStateStore): RefoundingService => {
-    const parts = { network, verifier, heads: {}, store: { state }, advanceEpoch: () => undefined };
-    return new RefoundingService(
-      parts as unknown as ConstructorParameters<typeof RefoundingService>[0],
-    );
-  };
-
-  test("the document of the administrators", async () => {
-    const state = idleStore();
-    const wire = signRefounding(document, [anna, ben]);
-    assert.ok((await serviceOn(state).accept(wire)).ok);
-    state.restore(state.backup());
-    assert.deepEqual([...readHops(state, network, network.epoch)], [wire]);
-  });
-
-  test("a document that is too long for clients is refused before it is read", async () => {
-    const said = await serviceOn(idleStore()).accept(new Uint8Array(limits.hopBytesMax + 1));
-    assert.equal(!said.ok && said.error.code, "TOO_LONG");
-  });
-
-  test("the decision of the operator", async () => {
-    const state = idleStore();
-    storeContest(state, { document: network.group, note: document.note, signers: [] });
-    await state.flushed();
-    assert.ok((await serviceOn(state).resume()).ok);
-    state.restore(state.backup());
-    assert.equal(readContest(state), undefined);
   });
 });

@@ -12,25 +12,19 @@ import {
 import { mirrorConfigOf } from "../../../core/replica/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { fetchHops } from "../../client/verify/index.ts";
-import { every, RecentActions, type Service } from "../../shared/async/index.ts";
-import type { SsrfGuard } from "../../shared/http/index.ts";
+import { every, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
-import type { Neighbours } from "../discovery/index.ts";
 import type { WriterRole } from "../loop/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import type { EpochDiscovery } from "./epoch-discovery.ts";
 import { freshKeys } from "./epoch-keys.ts";
-import { storeHops } from "./hops.ts";
 import { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
 import { OncePerCommit } from "./once-per-commit.ts";
 import { OrderClock } from "./time/order-clock.ts";
 
 /** Interval at which a writer orders `timeUp` after the time limit, until the epoch ends, milliseconds. */
 const timeUpEveryMs = 2000;
-/** A host's claim to be in a later epoch is checked once in this time, milliseconds, for at most this many hosts. */
-const claimEveryMs = 10_000;
-const claimsMax = 64;
 /** Interval at which a writer without a quorum polls the other writers for a later epoch, milliseconds. */
 const pollEveryMs = 3000;
 /** A failed erasure is tried again at every poll, and logged again after these times, milliseconds. */
@@ -41,7 +35,7 @@ interface EpochEndDeps {
   readonly verifier: Verifier;
   readonly writer: WriterRole;
   readonly heads: Heads;
-  readonly neighbours: Pick<Neighbours, "ssrfGuard">;
+  readonly discovery: EpochDiscovery;
   readonly store: { readonly state: StateStore };
   readonly config: Pick<Config, "consensus">;
   readonly nodeKey: LoadedKey;
@@ -64,13 +58,6 @@ export class EpochEnd implements Service {
   #announcedMs: number | undefined;
   #isErasing = false;
   readonly #erasureLog = { dueMs: 0, backoff: new Backoff(erasureLogMs) };
-  /**
-   * Servers from which hops (epoch-change proofs) are being fetched: one request at a time for each, however often a
-   * peer connects. Bound: the other writers, each while its request runs.
-   */
-  readonly #fetching = new Set<string>();
-  /** Hosts that recently claimed a later epoch. Unknown hosts may claim anything, as often as they like. */
-  readonly #recentClaims = new RecentActions(claimEveryMs, claimsMax);
 
   constructor(deps: EpochEndDeps) {
     this.#deps = deps;
@@ -205,32 +192,6 @@ export class EpochEnd implements Service {
     const isOver = this.#writer.state.membership.next !== undefined;
     if (!isAlone && !isOver) return;
     for (const { http, nodeKey: key } of network.writers)
-      if (key !== nodeKey.publicKey) await this.fetchHops(http);
-  }
-
-  /**
-   * Handles a host's claim to be in a later epoch. All writers that this host knows may have been replaced while it was
-   * offline.
-   */
-  onEpochClaim(url: string, epoch: number): void {
-    const isLater = epoch > this.#deps.network.epoch;
-    if (isLater && this.#recentClaims.begin(url) === "new")
-      void this.fetchHops(url, this.#deps.neighbours.ssrfGuard);
-  }
-
-  /** Fetches hops into later epochs from a host, and advances if it has any. */
-  async fetchHops(server: string, reach?: SsrfGuard): Promise<void> {
-    if (this.#fetching.has(server)) return;
-    this.#fetching.add(server);
-    await this.#fetchHops(server, reach).finally(() => this.#fetching.delete(server));
-  }
-
-  async #fetchHops(server: string, ssrfGuard: SsrfGuard | undefined): Promise<void> {
-    const { network, verifier } = this.#deps;
-    const trust = { network, verifier };
-    const { signal } = this.#stop;
-    const options = { timeoutMs: 2000, signal, ssrfGuard };
-    const hops = await fetchHops(server, trust, options).catch(() => []);
-    if (!signal.aborted && storeHops(hops, this.#deps)) this.#advance();
+      if (key !== nodeKey.publicKey) await this.#deps.discovery.fetchFrom(http);
   }
 }

@@ -2,6 +2,7 @@
  * What a committee does besides ordering. Start with `epoch-end.ts`, a writer's tasks around an epoch change.
  *
  * `MembershipService` submits the administrators' changes, and `Joining` reports that a new writer is ready.
+ * `EpochDiscovery` learns of later epochs from other hosts.
  * `SnapshotService` does state transfer, and `RefoundingService` replaces a lost committee. `epoch-keys.ts`,
  * `saved-shares.ts` and `key-erasure.ts` manage the key files of each epoch. `MessageRelay` gets the messages of
  * shareholders ordered, for embargoes and threshold keys.
@@ -9,6 +10,7 @@
  * `split/` lets a part of the committee continue as its own group. `time/` has Roughtime and the estimate of order time.
  */
 
+export { EpochDiscovery } from "./epoch-discovery.ts";
 export { EpochEnd } from "./epoch-end.ts";
 export {
   checkRoleKeys,
@@ -24,7 +26,7 @@ export {
   type RoleKeys,
 } from "./epoch-keys.ts";
 export { epochRoutes } from "./epoch-routes.ts";
-export { SplitReachedError, storeHops } from "./hops.ts";
+export { SplitReachedError } from "./hops.ts";
 export { Joining } from "./joining.ts";
 export {
   areSharingsCertified,

@@ -1,5 +1,6 @@
 import {
   defined,
+  type Fault,
   fail,
   limits,
   ok,
@@ -21,10 +22,10 @@ import {
   readContest,
   readHops,
   storeContest,
-  storeHop,
 } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import type { EpochDiscovery } from "./epoch-discovery.ts";
 import { refoundingFault } from "./hops.ts";
 
 /** Interval at which hosts of a refounded network poll the committee that was declared lost, milliseconds. */
@@ -44,6 +45,7 @@ interface RefoundingDeps {
   readonly verifier: Verifier;
   readonly archive: Archive;
   readonly heads: Heads;
+  readonly discovery: EpochDiscovery;
   readonly store: { readonly state: StateStore };
   readonly writer: Pick<WriterRole, "vitals"> | undefined;
   readonly log: Log;
@@ -91,11 +93,12 @@ export class RefoundingService implements Service {
    * readRefounding}; TOO_LONG, TOO_FEW_SIGNATURES, BAD_CHANGE, REFOUNDED_EARLIER.
    */
   async accept(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
-    const { network, verifier, heads, store, writer } = this.#deps;
+    const { discovery, verifier, heads, store, writer } = this.#deps;
+    const network = discovery.newest;
     if (wire.length > limits.hopBytesMax)
       return fail("TOO_LONG", "clients could not read a document of this length");
     const refounding = readRefounding({ network, verifier }, wire);
-    if (!refounding.ok) return this.#isApplied(wire) ? ok({ epoch: network.epoch }) : refounding;
+    if (!refounding.ok) return this.#confirm(wire, refounding.error);
     const next = refounding.value.network;
     if (next === undefined)
       return fail(
@@ -112,9 +115,23 @@ export class RefoundingService implements Service {
         `this host has a checkpoint that was certified after leaf ${next.parent?.at.size}; refound the network from this host`,
       );
     }
-    storeHop(store.state, network, wire);
-    await this.#applyStored();
-    return ok({ epoch: next.epoch });
+    const adopted = await discovery.adopt([{ from: network, to: next, wire }]);
+    if (adopted.isExtended) await this.#applyStored();
+    return this.#confirm(
+      wire,
+      adopted.fault ?? {
+        code: "OTHER_EPOCH",
+        detail: "this host is changing its epoch; try again",
+      },
+    );
+  }
+
+  /** Acknowledges a document if it is applied, and once that is durable. */
+  async #confirm(wire: Uint8Array, otherwise: Fault): Promise<Result<{ readonly epoch: number }>> {
+    const { store, discovery } = this.#deps;
+    if (!this.#isApplied(wire)) return { ok: false, error: otherwise };
+    await store.state.flushed();
+    return ok({ epoch: discovery.newest.epoch });
   }
 
   /**
@@ -127,9 +144,12 @@ export class RefoundingService implements Service {
     return store.state.flushed();
   }
 
-  /** Whether this epoch began with the same refounding: administrators who sign together all send it. */
+  /** Whether the newest epoch began with the same refounding: administrators who sign together all send it. */
   #isApplied(wire: Uint8Array): boolean {
-    const { network, verifier } = this.#deps;
+    const {
+      discovery: { newest: network },
+      verifier,
+    } = this.#deps;
     const previous = epochOf(network, network.epoch - 1);
     const refounding = previous && readRefounding({ network: previous, verifier }, wire);
     const document = refounding?.ok && refounding.value.network?.parent?.at.refounded?.document;

@@ -3,6 +3,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { MirrorState, MirrorView } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { Notifier } from "../../shared/async/index.ts";
+import { EpochDiscovery } from "../committee/index.ts";
 import { ContentFetcher, LargeIntake, RetryingTasks } from "../content/index.ts";
 import type { PlainCopies } from "../copies/index.ts";
 import { EmbargoDecryptor } from "../embargo/index.ts";
@@ -41,6 +42,7 @@ export interface EpochStorage {
   readonly feed: MessageFeed;
   readonly follow: FollowService;
   readonly skips: SkipKeeper;
+  readonly discovery: EpochDiscovery;
   /** Clients that wait for the position of their messages in the order. They keep waiting when the epoch changes. */
   readonly tickets: Tickets;
   readonly log: Log;
@@ -64,7 +66,7 @@ interface RoleView {
 }
 
 export function openEpochStorage(
-  host: HostContext,
+  host: HostContext & { readonly advanceEpoch: () => void },
   options: {
     readonly network: Network;
     /** The same group in the newest epoch that this host knows. */
@@ -205,6 +207,14 @@ export function openEpochStorage(
     feed,
     follow,
     skips,
+    discovery: new EpochDiscovery({
+      newest: options.newest,
+      verifier,
+      heads,
+      store,
+      log,
+      advanceEpoch: host.advanceEpoch,
+    }),
     tickets,
     log,
     metrics,

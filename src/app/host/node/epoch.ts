@@ -141,7 +141,7 @@ export async function openEpoch(
   // This host has left the committee, or is not in it yet. Its earlier signing keys would only serve an attacker.
   if (position.self === undefined && config.role === "writer" && network === newest)
     await eraseUnneededKeys({ ...storage, nodeKey, keysDirectory, role: recovery });
-  const { context, services, onPeerProgress }: OpenRole =
+  const { context, services }: OpenRole =
     self === undefined
       ? openReader({ host, storage }, { recovery, until, contested, broadcast: ports.broadcast })
       : await openWriter({ host, storage }, { self, recovery, openLinks: ports.openLinks });
@@ -155,7 +155,12 @@ export async function openEpoch(
       from: content.retainer.firstRetained,
       trees: content.retainer.mirroredTrees.served.patterns,
     }),
-    heard: onPeerProgress,
+    heard: (url, progress) => {
+      reader?.onPeerProgress(url, progress);
+      // `[sync] from` does not restrict a writer, not even while it follows.
+      if (config.role === "writer")
+        storage.discovery.onClaim(url, progress.epoch, neighbours.ssrfGuard).catch(fatal);
+    },
   });
   await registers.enter(
     { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
@@ -176,6 +181,7 @@ function assembleEpoch(epoch: EpochContext, roleServices: readonly Service[]): E
     },
     certificateCopier(storage),
     storage.skips,
+    storage.discovery,
     ...roleServices,
     { start: () => storage.content.advance() },
     ...services,

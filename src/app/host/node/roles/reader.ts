@@ -8,12 +8,11 @@ import type {
   FollowerHost,
   FollowerInput,
 } from "../../../../core/replica/index.ts";
-import { fetchHops } from "../../../client/verify/index.ts";
 import type { FollowedEpoch, OpinionRow } from "../../../shared/api/index.ts";
 import { FairQueue, fetchingBytesMax, type Service } from "../../../shared/async/index.ts";
 import type { Symptom } from "../../../shared/health/index.ts";
 import { ServerError, type SsrfGuard } from "../../../shared/http/index.ts";
-import { fetchSplitGroups, SplitReachedError, storeHops } from "../../committee/index.ts";
+import { fetchSplitGroups, SplitReachedError } from "../../committee/index.ts";
 import { ignoreWrongSize, type Need } from "../../content/index.ts";
 import type { Neighbours } from "../../discovery/index.ts";
 import { type DelegatedEffect, HostLoop, type ReaderRole } from "../../loop/index.ts";
@@ -348,18 +347,8 @@ export class Reader implements ReaderRole, Service {
     if (code === "OTHER_GROUP") await this.#fetchSplits(source);
     if (code === "HISTORY_GONE" && this.#sources.includes(source)) this.mayLackHistory = true;
     // The snapshot that replaces the history may be of an epoch that this host does not know yet.
-    if (code === "OTHER_EPOCH" || code === "HISTORY_GONE") await this.#fetchHops(source);
-  }
-
-  /** Fetches the hops (epoch-change proofs) from a source that may be in a later epoch, and advances if they verify. */
-  async #fetchHops(source: string): Promise<void> {
-    const trust = { network: this.#newest, verifier: this.#verifier };
-    const { signal } = this.#poller;
-    const hops = await fetchHops(source, trust, { signal, ssrfGuard: this.#ssrfGuard }).catch(
-      () => [],
-    );
-    if (signal.aborted) return;
-    if (storeHops(hops, { ...this.#storage, verifier: this.#verifier })) this.#advance();
+    if (code === "OTHER_EPOCH" || code === "HISTORY_GONE")
+      await this.#storage.discovery.fetchFrom(source, this.#ssrfGuard);
   }
 
   /**

@@ -4,7 +4,7 @@ import {
   type PublicKey,
   unsupportedProtocol,
 } from "../../../../core/base/index.ts";
-import type { Broadcast, BroadcastOptions, Progress } from "../../../../core/broadcast/index.ts";
+import type { Broadcast, BroadcastOptions } from "../../../../core/broadcast/index.ts";
 import type { NetworkParent } from "../../../../core/committee/index.ts";
 import type { DetectorChoice } from "../../../../core/opinion/index.ts";
 import { FollowerHost, type HostRecovery, WriterHost } from "../../../../core/replica/index.ts";
@@ -61,8 +61,6 @@ export type EpochContext = RoleDeps & RoleContext;
 export interface OpenRole {
   readonly context: RoleContext;
   readonly services: readonly Service[];
-  /** Handles another host's report of its progress. */
-  readonly onPeerProgress: (url: string, progress: Progress) => void;
 }
 
 /** Assembles a writer with its keys. Throws KEY_*. */
@@ -103,11 +101,10 @@ export async function openWriter(
     .on("epoch", () => epochEnd.poll())
     .on(
       "otherEpoch",
-      (peer) => void epochEnd.fetchHops(defined(network.writers[peer], "a peer is a writer").http),
+      (peer) =>
+        void storage.discovery.fetchFrom(defined(network.writers[peer], "a peer is a writer").http),
     )
     .on("complete", (changes) => void auditor.onPublished(changes));
-  const onPeerProgress: OpenRole["onPeerProgress"] = (url, { epoch }) =>
-    epochEnd.onEpochClaim(url, epoch);
   // A marker beside the keys records that this host signs in this epoch. It must be durable before the first signature.
   const marker: Service = {
     start: async () => {
@@ -126,7 +123,6 @@ export async function openWriter(
   return {
     context: { role: writer, writer, reader: undefined },
     services: [marker, writer, consents, splits, epochEnd, auditor],
-    onPeerProgress,
   };
 }
 
@@ -256,11 +252,8 @@ export function openReader(
         }),
       ]
     : [];
-  const onPeerProgress: OpenRole["onPeerProgress"] = (url, progress) =>
-    reader.onPeerProgress(url, progress);
   return {
     context: { role: reader, writer: undefined, reader },
     services: [reader, ...joining],
-    onPeerProgress,
   };
 }
