@@ -333,7 +333,8 @@ const epochs: readonly Case[] = [
       const world = new World();
       world.publish(files);
       const before = world.network;
-      world.endEpoch();
+      // A client that knows the end of an epoch believes no later time from its committee.
+      world.endEpoch(Date.now());
       const closing = world.noteBy((writer) => world.cosigner(writer, 0), before.cosigners, 0);
       return [{ world, lie: { head: world.prove(undefined, closing) } }];
     },

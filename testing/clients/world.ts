@@ -176,7 +176,7 @@ export class World {
   }
 
   /** Ends the epoch. All writers have new keys in the next one. */
-  endEpoch(): void {
+  endEpoch(tsMs: number = this.#network.startMs + 100_000): void {
     const { group, epoch, configuration: current } = this.#network;
     const configuration: EpochConfiguration = {
       ...current,
@@ -185,7 +185,6 @@ export class World {
     };
     const commit = { index: 10 * epoch + 9, digest: sha256(Buffer.from(`commit ${epoch}`)) };
     const digest = configurationDigest(configuration);
-    const tsMs = this.#network.startMs + 100_000;
     const leaf = encodeLeaf({
       kind: "epoch",
       epoch: epoch + 1,
