@@ -4,9 +4,10 @@ import "./install.ts";
 import assert from "node:assert/strict";
 import { mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { EpochDiscovery } from "../../src/app/host/committee/index.ts";
 import { ContentFetcher } from "../../src/app/host/content/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
-import { defined } from "../../src/core/base/index.ts";
+import { defined, ok } from "../../src/core/base/index.ts";
 import { reconfigure, signsAgain, start, stop } from "../walk/steps/accidents.ts";
 import { endEpoch, joined } from "../walk/steps/members.ts";
 import { found, operate } from "../walk/steps/split.ts";
@@ -62,6 +63,7 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await stop(world, "r0");
     await operate(world, "w0", "epoch", "end", ...world.signing());
   },
+  /** A second argument names the way to learn of the epoch that fails. */
   async replacedSources(world) {
     await stop(world, "r0");
     await stop(world, "w3");
@@ -75,6 +77,9 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await passEpoch(world);
     await sleep(20_000);
     for (const name of ["w0", "w1", "w2"]) await stop(world, name);
+    mock.method(EpochDiscovery.prototype, process.argv[3] as "onClaim" | "onPush", async () =>
+      ok({}),
+    );
     await start(world, "w3");
     await sleep(60_000);
     await signsAgain(world, "w3");

@@ -7,12 +7,13 @@ import { thrifty } from "../support/scope.ts";
 const main = fileURLToPath(new URL("../machine/dropped-history.js", import.meta.url));
 
 for (const [story, title] of Object.entries({
+  "replacedSources onPush": "only gossip leads it to the new writers",
+  "replacedSources onClaim": "only pushed hops lead it to the new writers",
   staleHop: "it knows only the first of two later epochs",
   changeList: "it has the commits of its epoch, but lacks a change list",
   split: "it follows a group that split off in a later epoch",
-  replacedSources: "none of the writers that it knows is left",
   soleSource: "one source is left",
 }))
   test(`a host starts from a snapshot if the history is gone, and ${title}`, async () => {
-    await promisify(execFile)(process.execPath, [...thrifty, main, story]);
+    await promisify(execFile)(process.execPath, [...thrifty, main, ...story.split(" ")]);
   });

@@ -140,11 +140,18 @@ async function signInCeremony(
   const newest = await requireNewestBase(context);
   const earlier = await earlierDocument(committee, newest, context);
   if (earlier !== undefined) return earlier;
-  return refoundInCeremony({ trust, key, flags: { with: others, at, listen, round } }, newest, {
-    plan: { committee: configurationDigest(committee.configuration) },
-    servers: allServers(options, trust),
-    make: (base, timeMs) => draftOf(committee, base, timeMs),
-  });
+  const signed = await refoundInCeremony(
+    { trust, key, flags: { with: others, at, listen, round } },
+    newest,
+    {
+      plan: { committee: configurationDigest(committee.configuration) },
+      servers: allServers(options, trust),
+      make: (base, timeMs) => draftOf(committee, base, timeMs),
+    },
+  );
+  // The ceremony may have waited for a day.
+  if (options.althoughAlive !== true) await refuseAlive(trust.network);
+  return signed;
 }
 
 /** Returns the newest state that a server proves. Throws NOT_LOST, NO_HONEST_SERVER. */

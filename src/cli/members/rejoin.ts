@@ -173,6 +173,12 @@ interface RejoinContext {
   readonly other: string;
 }
 
+/** Any other failure ends the command: a second run would publish that update after the later ones. */
+function isLasting(error: unknown): error is Error {
+  if (error instanceof ServerError) return error.status < 500 && error.status !== 429;
+  return error instanceof NotKeptError;
+}
+
 /** Resubmits what the other group published since the split, in its order. */
 async function resubmitAll(context: RejoinContext, since: number): Promise<readonly Resubmitted[]> {
   const { from: trust, other } = context;
@@ -190,7 +196,7 @@ async function resubmitAll(context: RejoinContext, since: number): Promise<reado
         ),
       );
       if (before?.trees === after?.trees) return undefined;
-      if (!(error instanceof ServerError) && !(error instanceof NotKeptError)) throw error;
+      if (!isLasting(error)) throw error;
       process.exitCode = exitCodes.incomplete;
       const outcome = `not copied: ${error.message.replaceAll(/\s+/g, " ")}`;
       return { height: listed.height, tree: "", id: listed.update, outcome };

@@ -1,7 +1,8 @@
-import type { Fault } from "../../../core/base/index.ts";
+import { type Fault, limits, ok, type Result } from "../../../core/base/index.ts";
+import { bytes, list, read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
-import { isAliveAfter } from "../../../core/proof/index.ts";
+import { isAliveAfter, verifyHop } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { fetchHops, type VerifiedHop } from "../../client/verify/index.ts";
 import { call, checkpointEndpoint } from "../../shared/api/index.ts";
@@ -60,6 +61,22 @@ export class EpochDiscovery implements Service {
   async onClaim(url: string, epoch: number, ssrfGuard: SsrfGuard): Promise<void> {
     if (epoch > this.#newest.epoch && this.#recentClaims.begin(url) === "new")
       await this.fetchFrom(url, ssrfGuard);
+  }
+
+  /** Takes the hops that another host has sent, as far as they verify. Error codes: MALFORMED_*, NOT_CANONICAL. */
+  async onPush(body: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
+    const { verifier, advanceEpoch } = this.#deps;
+    const wires = read(body, list(bytes(limits.hopBytesMax), limits.hopsAtOnce), "hops");
+    if (!wires.ok) return wires;
+    const hops: VerifiedHop[] = [];
+    for (const wire of wires.value) {
+      const from = hops.at(-1)?.to ?? this.#newest;
+      const to = verifyHop({ network: from, verifier }, wire);
+      if (!to.ok) break;
+      hops.push({ from, to: to.value, wire });
+    }
+    if ((await this.adopt(hops)).isExtended) setImmediate(advanceEpoch);
+    return ok({ epoch: this.#newest.epoch });
   }
 
   /** Fetches hops from a host, and reopens the epoch if they lead further. */

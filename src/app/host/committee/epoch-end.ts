@@ -35,6 +35,7 @@ interface EpochEndDeps {
   readonly verifier: Verifier;
   readonly writer: WriterRole;
   readonly heads: Heads;
+  readonly sources: readonly string[];
   readonly discovery: EpochDiscovery;
   readonly store: { readonly state: StateStore };
   readonly config: Pick<Config, "consensus">;
@@ -183,15 +184,14 @@ export class EpochEnd implements Service {
   }
 
   /**
-   * Polls the other writers for a later epoch, if this epoch is over or this host has no quorum: it may be the last one
+   * Polls all sources for a later epoch, if this epoch is over or this host has no quorum: it may be the last one
    * left in the epoch.
    */
   async #findLaterEpoch(): Promise<void> {
-    const { network, nodeKey } = this.#deps;
+    const { network, sources, discovery } = this.#deps;
     const isAlone = this.#writer.vitals.peers.length < network.quorum - 1;
     const isOver = this.#writer.state.membership.next !== undefined;
     if (!isAlone && !isOver) return;
-    for (const { http, nodeKey: key } of network.writers)
-      if (key !== nodeKey.publicKey) await this.#deps.discovery.fetchFrom(http);
+    for (const source of sources) await discovery.fetchFrom(source);
   }
 }

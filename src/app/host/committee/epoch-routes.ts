@@ -7,6 +7,7 @@ import {
   epochEndpoint,
   hopsEndpoint,
   protocolsEndpoint,
+  pushHopsEndpoint,
   refoundEndpoint,
   refoundingBaseEndpoint,
   reportReadyEndpoint,
@@ -15,6 +16,7 @@ import {
   submitChangeEndpoint,
 } from "../../shared/api/index.ts";
 import { bodyOf, outflow, parseNatural, refuseCode, sendResult } from "../gateway/index.ts";
+import type { EpochDiscovery } from "./epoch-discovery.ts";
 import type { MembershipService } from "./membership-service.ts";
 import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
 import type { RefoundingService } from "./refounding-service.ts";
@@ -22,6 +24,7 @@ import type { SnapshotService } from "./snapshot-service.ts";
 
 interface EpochServices {
   readonly network: Pick<Network, "group">;
+  readonly discovery: EpochDiscovery;
   readonly changes: MembershipService;
   readonly protocols: ProtocolAnnouncer;
   readonly snapshots: SnapshotService;
@@ -42,6 +45,11 @@ export function epochRoutes(server: FastifyInstance, current: () => EpochService
       .type("application/cbor")
       .send(Buffer.from(encode([...current().changes.hops(group, epoch)])));
   });
+  server.post(
+    pushHopsEndpoint.route,
+    { bodyLimit: 2 * limits.hopBytesMax },
+    async (request, reply) => sendResult(reply, await current().discovery.onPush(bodyOf(request))),
+  );
   server.get(epochEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send(current().changes.report()),
   );

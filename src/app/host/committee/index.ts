@@ -26,6 +26,7 @@ export {
   type RoleKeys,
 } from "./epoch-keys.ts";
 export { epochRoutes } from "./epoch-routes.ts";
+export { hopPusher } from "./hop-pusher.ts";
 export { SplitReachedError } from "./hops.ts";
 export { Joining } from "./joining.ts";
 export {

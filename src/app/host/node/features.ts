@@ -10,6 +10,7 @@ import {
 } from "../accountability/index.ts";
 import {
   ClockWatch,
+  type EpochDiscovery,
   epochRoutes,
   MembershipService,
   ProtocolAnnouncer,
@@ -88,6 +89,7 @@ export const accountabilityFeature: Feature<{
 /** Changes of the committee, protocol upgrades, state snapshots and refounding. */
 export const epochsFeature: Feature<{
   readonly network: Network;
+  readonly discovery: EpochDiscovery;
   readonly changes: MembershipService;
   readonly protocols: ProtocolAnnouncer;
   readonly snapshots: SnapshotService;
@@ -99,6 +101,7 @@ export const epochsFeature: Feature<{
     const deps = { ...storage, config, verifier, fatal, advanceEpoch, writer };
     return {
       network,
+      discovery: storage.discovery,
       changes: new MembershipService({ ...deps, role }),
       protocols: new ProtocolAnnouncer({ network, nodeKey }),
       snapshots: new SnapshotService({ ...deps, nodeKey, registers, reader }),

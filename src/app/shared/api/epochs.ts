@@ -228,6 +228,15 @@ export const refoundingBaseEndpoint: Endpoint<NoParams, Uint8Array> = {
   parse: ok,
 };
 
+/** Takes a list of hops, which may be empty. Returns the newest `epoch` that the host then knows. Since 0.4.0. */
+export const pushHopsEndpoint: Endpoint<NoParams, JsonObject> = {
+  method: "POST",
+  route: "/.smalti/v1/hops",
+  url: () => "/.smalti/v1/hops",
+  replyBytesMax: jsonBytesMax,
+  parse: parseObject,
+};
+
 /** Takes a refounding that administrators signed. Returns the `epoch` that it begins. */
 export const refoundEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",

@@ -15,6 +15,7 @@ import { Auditor, Challenger } from "../../accountability/index.ts";
 import {
   contestMessage,
   EpochEnd,
+  hopPusher,
   Joining,
   loadRoleKeys,
   markEntered,
@@ -122,7 +123,7 @@ export async function openWriter(
   };
   return {
     context: { role: writer, writer, reader: undefined },
-    services: [marker, writer, consents, splits, epochEnd, auditor],
+    services: [marker, writer, consents, splits, epochEnd, hopPusher({ ...deps, self }), auditor],
   };
 }
 
