@@ -412,4 +412,11 @@ export const broadcastMutants = [
     says: "epoch discovery: a writer that follows ignores claims",
     test: "walk/dropped-history",
   },
+  {
+    file: "app/host/committee/hop-pusher.js",
+    find: "hops.length > 0",
+    put: "false",
+    says: "epoch discovery: no hops are pushed",
+    test: "walk/dropped-history",
+  },
 ];

@@ -67,7 +67,9 @@ export async function observeHosts(
     const { epoch } = trust.network;
     const ahead = observed.writers.filter(({ report }) => (report?.epoch ?? 0) > epoch);
     await Promise.allSettled(
-      ahead.map(({ url }) => trust.advance(url, { timeoutMs: timeoutsMs.known })),
+      ahead.map(({ url }) =>
+        trust.advance(url, { timeoutMs: timeoutsMs.known, totalMs: 4 * timeoutsMs.known }),
+      ),
     );
     const mayPass =
       performance.now() < endMs &&

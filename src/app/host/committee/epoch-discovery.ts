@@ -7,7 +7,7 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import { fetchHops, type VerifiedHop } from "../../client/verify/index.ts";
 import { call, checkpointEndpoint } from "../../shared/api/index.ts";
 import { RecentActions, type Service } from "../../shared/async/index.ts";
-import { linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
+import type { SsrfGuard } from "../../shared/http/index.ts";
 import { isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
@@ -153,14 +153,17 @@ export class EpochDiscovery implements Service {
 
   /** Returns a writer's newest checkpoint, and the one with which it left an epoch. */
   async #notesOf(server: string, network: Network): Promise<readonly string[]> {
-    const { signal, abort, end } = linkedAbort(this.#stop.signal);
-    const timer = setTimeout(abort, lostTimeoutMs);
+    const { signal } = this.#stop;
+    const trust = { network, verifier: this.#deps.verifier };
     const [note, [hop]] = await Promise.all([
-      call(server, checkpointEndpoint, {}, { signal }).catch(() => ""),
-      fetchHops(server, { network, verifier: this.#deps.verifier }, { signal }).catch(() => []),
+      call(
+        server,
+        checkpointEndpoint,
+        {},
+        { signal, timeoutMs: lostTimeoutMs, deadlineMs: lostTimeoutMs },
+      ).catch(() => ""),
+      fetchHops(server, trust, { signal, totalMs: lostTimeoutMs }).catch(() => []),
     ]);
-    clearTimeout(timer);
-    end();
     return [note, hop?.to.parent?.at.note ?? ""];
   }
 }

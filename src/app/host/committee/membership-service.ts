@@ -129,7 +129,8 @@ export class MembershipService {
     const hops: Uint8Array[] = [];
     let bytes = 0;
     for (const wire of readHops(this.#deps.store.state, { group }, from)) {
-      bytes += wire.length;
+      // With room for the CBOR headers.
+      bytes += wire.length + 8;
       if (hops.length >= limits.hopsAtOnce || bytes > limits.syncBytesMax) break;
       hops.push(wire);
     }

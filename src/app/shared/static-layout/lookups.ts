@@ -102,9 +102,9 @@ export async function* readList(
   if (pages.length === 0 && first === 0) yield data;
   let skipped = first % listFanOut;
   for (const page of pages.slice(Math.floor(first / listFanOut))) {
-    const items = page === null ? [] : (await read(page)).children;
-    for (const item of items.slice(skipped).filter((ref) => ref !== null))
-      yield (await read(item)).data;
+    // A page with missing items is the last. Empty pages would keep the caller waiting, with nothing to refuse.
+    const items = page === null ? [] : (await read(page)).children.filter((ref) => ref !== null);
+    for (const item of items.slice(skipped)) yield (await read(item)).data;
     if (items.length < listFanOut) return;
     skipped = 0;
   }

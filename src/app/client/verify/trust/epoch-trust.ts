@@ -60,7 +60,11 @@ export class EpochTrust implements Trust {
    */
   async advance(
     server: string,
-    options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
+    options: {
+      readonly timeoutMs?: number;
+      readonly totalMs?: number;
+      readonly signal?: AbortSignal;
+    } = {},
   ): Promise<boolean> {
     const { epoch } = this.#network;
     const advancing = fetchHops(server, this, options).then((fetched) => {

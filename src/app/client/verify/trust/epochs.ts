@@ -3,7 +3,7 @@ import { bytes, list, read } from "../../../../core/codec/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import { type Trust, verifyHop } from "../../../../core/proof/index.ts";
 import { call, headEndpoint, hopsEndpoint } from "../../../shared/api/index.ts";
-import type { RequestOptions } from "../../../shared/http/index.ts";
+import { linkedAbort, type RequestOptions } from "../../../shared/http/index.ts";
 import { layoutOf, readList } from "../../../shared/static-layout/index.ts";
 import { getMetadata, isPlainRefusal, openPacks } from "../static/plain-http.ts";
 
@@ -12,6 +12,12 @@ export interface VerifiedHop {
   readonly from: Network;
   readonly to: Network;
   readonly wire: Uint8Array;
+}
+
+/** How to fetch hops. */
+interface HopOptions extends Pick<RequestOptions, "timeoutMs" | "signal" | "ssrfGuard"> {
+  /** Time after which the hops so far are returned. A caller that waits for all servers needs it: one can trickle real hops. */
+  readonly totalMs?: number;
 }
 
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
@@ -23,19 +29,37 @@ const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 export async function fetchHops(
   server: string,
   trust: Trust,
-  options: Pick<RequestOptions, "timeoutMs" | "signal" | "ssrfGuard"> = {},
+  { totalMs, ...options }: HopOptions = {},
 ): Promise<readonly VerifiedHop[]> {
   const hops: VerifiedHop[] = [];
-  let { network } = trust;
-  for (;;) {
-    const countBefore = hops.length;
-    for await (const wire of offeredHops(server, network, { timeoutMs: 5000, ...options })) {
+  const { signal, abort, end } = linkedAbort(options.signal);
+  const timer = totalMs === undefined ? undefined : setTimeout(abort, totalMs);
+  try {
+    for await (const hop of verifiedHops(server, trust, { timeoutMs: 5000, ...options, signal }))
+      hops.push(hop);
+  } catch (error) {
+    if (!signal.aborted || options.signal?.aborted === true) throw error;
+  } finally {
+    clearTimeout(timer);
+    end();
+  }
+  return hops;
+}
+
+async function* verifiedHops(
+  server: string,
+  trust: Trust,
+  options: RequestOptions,
+): AsyncGenerator<VerifiedHop> {
+  for (let { network } = trust; ; ) {
+    const before = network;
+    for await (const wire of offeredHops(server, network, options)) {
       const to = verifyHop({ ...trust, network }, wire);
-      if (!to.ok) return hops;
-      hops.push({ from: network, to: to.value, wire });
+      if (!to.ok) return;
+      yield { from: network, to: to.value, wire };
       network = to.value;
     }
-    if (hops.length === countBefore) return hops;
+    if (network === before) return;
   }
 }
 

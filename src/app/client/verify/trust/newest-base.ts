@@ -29,7 +29,9 @@ export async function advanceByAll(trust: EpochTrust, servers: readonly string[]
   for (let epoch = -1; epoch < trust.network.epoch; ) {
     epoch = trust.network.epoch;
     const all = new Set([...servers, ...trust.network.writers.map(({ http }) => http)]);
-    await Promise.allSettled([...all].map((one) => trust.advance(one, { timeoutMs: reportMs })));
+    await Promise.allSettled(
+      [...all].map((one) => trust.advance(one, { timeoutMs: reportMs, totalMs: 6 * reportMs })),
+    );
   }
 }
 

@@ -3,7 +3,7 @@ import { call, skipsEndpoint } from "../../../shared/api/index.ts";
 import { ServerError } from "../../../shared/http/index.ts";
 import type { EpochTrust } from "./epoch-trust.ts";
 
-/** Time for one response, milliseconds. A source that hangs delays a start by this much. */
+/** Time for one response, milliseconds. A source that hangs delays a start by this much, and a slow one by five times that. */
 const responseTimeoutMs = 2000;
 
 /** Which skips to fetch, and what to do with them. */
@@ -50,7 +50,7 @@ async function fetchPage(
   const page = await call(server, skipsEndpoint, { from }, requestOptions);
   let proven = verifySkips(trust, page, from);
   if (!proven.ok && proven.error.code === "OTHER_EPOCH") {
-    await trust.advance(server, options);
+    await trust.advance(server, { ...options, totalMs: 4 * responseTimeoutMs });
     proven = verifySkips(trust, page, from);
   }
   return proven.ok ? proven.value : undefined;

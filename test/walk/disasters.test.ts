@@ -1,0 +1,15 @@
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { thrifty, whenThorough } from "../support/scope.ts";
+
+const main = fileURLToPath(new URL("../machine/disasters.js", import.meta.url));
+
+for (const [story, title] of Object.entries({
+  rejoin: "split rejoin keeps the order of updates if it fails, and is repeated",
+  ceremony: "a ceremony does not refound a network that has recovered meanwhile",
+}))
+  test(title, whenThorough, async () => {
+    await promisify(execFile)(process.execPath, [...thrifty, main, story]);
+  });
