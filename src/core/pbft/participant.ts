@@ -77,6 +77,8 @@ export class PbftParticipant implements Consensus {
    * or refused link removes it.
    */
   readonly #peers = new Map<Author, number | undefined>();
+  /** Peer → the view that it has moved to, and the last batch that it was told of. Bound: one per writer. */
+  readonly #departed = new Map<Author, { readonly view: number; toldIndex: number }>();
   #hasLeft: boolean;
   #step = new StepBuilder<ConsensusRecord, ConsensusEffect>();
 
@@ -164,6 +166,7 @@ export class PbftParticipant implements Consensus {
     const monotonicMs = this.#clock.read(nowMs);
     this.#resumeVoting(monotonicMs);
     this.#sendRequests(monotonicMs);
+    this.#informDeparted();
     this.#checkProgress(monotonicMs);
     this.#advance(nowMs);
     this.#repeatRequest(monotonicMs);
@@ -292,6 +295,17 @@ export class PbftParticipant implements Consensus {
       this.#send(peer, { type: "certificate", certificate: committed });
   }
 
+  /** A backup that left the view alone sees no votes, and a faulty primary need not send it the certificates. */
+  #informDeparted(): void {
+    const { view, votes } = this.#agreement;
+    const index = votes.committed?.index ?? 0;
+    for (const [peer, departed] of this.#departed) {
+      if (departed.view > view && departed.toldIndex < index && this.#peers.get(peer) !== undefined)
+        this.#sendNewest(peer);
+      departed.toldIndex = index;
+    }
+  }
+
   #onFrame(peer: Author, frame: Uint8Array, nowMs: number): void {
     if (!this.#peers.has(peer)) return;
     const message = decodePbftMessage(frame);
@@ -333,6 +347,11 @@ export class PbftParticipant implements Consensus {
         const result = agreement.onViewChange({ ...change, certificate });
         // The peer may have started the view change because it missed the last certificate.
         if (result.ok) this.#sendNewest(peer);
+        if (result.ok && this.#config.votes === "to-the-primary")
+          this.#departed.set(peer, {
+            view: change.view,
+            toldIndex: agreement.votes.committed?.index ?? 0,
+          });
         return toFault(result);
       }
       case "fetch":
@@ -443,8 +462,11 @@ export class PbftParticipant implements Consensus {
     for (const { peer, names } of this.#synchroniser.requests(missing, reachable, monotonicMs))
       this.#send(peer, { type: "fetch", names });
     const after = chain.accepted.index;
+    // A collector's backup that left the view learns of batches only from certificates.
+    const isApart = this.#config.votes === "to-the-primary" && !this.#agreement.isActive;
+    const endorsedIndex = isApart ? (votes.committed?.index ?? 0) : 0;
     const source = this.#stateTransfer.next(
-      { lastIndex: after, endorsedIndex: 0, reachable },
+      { lastIndex: after, endorsedIndex, reachable },
       monotonicMs,
     );
     if (source !== undefined) this.#send(source, { type: "sync", after });
