@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, test } from "node:test";
+import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";
@@ -14,7 +14,6 @@ import { isLong } from "../../support/scope.ts";
 
 const failpoint = fileURLToPath(new URL("../../support/storage/failpoint.js", import.meta.url));
 const modes = ["before", "after", "torn", "power"] as const;
-const turnsPerNetwork = 40;
 
 interface Turn {
   readonly name: "w0" | "r0";
@@ -41,59 +40,53 @@ function turnsOf(name: Turn["name"], count: number): Turn[] {
 
 describe("epoch changes, on real files", () => {
   let net: Net;
-  let appender: Appender;
+  const appender = new Appender();
   let epoch = 0;
   const endEpoch = (): Promise<unknown> =>
     net.run("epoch", "end", "--sign-with", net.testnet.administratorKey);
 
-  beforeEach(async () => {
-    [appender, epoch] = [new Appender(), 0];
+  before(async () => {
     net = await startNet({ writers: 1, readers: 1 });
   });
-  afterEach(() => {
+  after(() => {
     appender.isOver = true;
     return net.stop();
   });
 
-  const turns = [...turnsOf("w0", 3), ...turnsOf("r0", 1)];
-  // Every start verifies all epochs, so a long run uses several networks.
-  for (let first = 0; first < turns.length; first += turnsPerNetwork)
-    test(`a host killed during an epoch change completes it, and loses no message, from turn ${first}`, async (t) => {
-      const hosts = [net.host("w0"), net.host("r0")];
-      const running = appender.run(net.host("w0"));
-      for (const turn of turns.slice(first, first + turnsPerNetwork)) {
-        const { name, step, mode } = turn;
-        const host = net.host(name);
-        epoch++;
-        await host.end();
-        const at = `${step}:${mode}:${handOver[name].first(epoch)}`;
-        await host.start(["env", `NODE_OPTIONS=--import=${failpoint}`, `SMALTI_FAILPOINT=${at}`]);
-        const told = endEpoch();
-        await until(() => !host.isRunning, 20_000, `${name} dies at ${at}`);
-        await host.start();
-        await told;
-        await until(
-          async () =>
-            (await Promise.all(hosts.map((one) => one.tryStatus()))).every(
-              (s) => s?.epoch === epoch,
-            ),
-          20_000,
-          `both are in epoch ${epoch} after ${JSON.stringify(turn)}`,
-        );
-      }
-      const { acked } = appender;
-      const before = acked.size;
-      await until(() => acked.size > before + 3, 20_000, "messages are acknowledged again");
-      appender.isOver = true;
-      await running;
-      t.diagnostic(`${epoch} epochs, ${acked.size} messages acknowledged`);
-      const count = Math.max(...acked.values()) + 1;
-      for (const teller of hosts) {
-        const order = await readOrder(teller, count);
-        for (const [text, index] of acked) assert.equal(order[index], text);
-        assert.equal(new Set(order).size, order.length, "no message is ordered twice");
-      }
-    });
+  test("a host killed during an epoch change completes it, and loses no message", async (t) => {
+    const hosts = [net.host("w0"), net.host("r0")];
+    const running = appender.run(net.host("w0"));
+    for (const turn of [...turnsOf("w0", 3), ...turnsOf("r0", 1)]) {
+      const { name, step, mode } = turn;
+      const host = net.host(name);
+      epoch++;
+      await host.end();
+      const at = `${step}:${mode}:${handOver[name].first(epoch)}`;
+      await host.start(["env", `NODE_OPTIONS=--import=${failpoint}`, `SMALTI_FAILPOINT=${at}`]);
+      const told = endEpoch();
+      await until(() => !host.isRunning, 20_000, `${name} dies at ${at}`);
+      await host.start();
+      await told;
+      await until(
+        async () =>
+          (await Promise.all(hosts.map((one) => one.tryStatus()))).every((s) => s?.epoch === epoch),
+        20_000,
+        `both are in epoch ${epoch} after ${JSON.stringify(turn)}`,
+      );
+    }
+    const { acked } = appender;
+    const before = acked.size;
+    await until(() => acked.size > before + 3, 20_000, "messages are acknowledged again");
+    appender.isOver = true;
+    await running;
+    t.diagnostic(`${epoch} epochs, ${acked.size} messages acknowledged`);
+    const count = Math.max(...acked.values()) + 1;
+    for (const teller of hosts) {
+      const order = await readOrder(teller, count);
+      for (const [text, index] of acked) assert.equal(order[index], text);
+      assert.equal(new Set(order).size, order.length, "no message is ordered twice");
+    }
+  });
 
   test("a joiner on a slow link becomes a writer only once it has all data", async () => {
     const archive = join(net.directory, "archive");
