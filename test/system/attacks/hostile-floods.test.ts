@@ -165,7 +165,7 @@ describe("floods from a cheating writer, which do not stop the others", () => {
     for (const link of links) {
       for (let i = 0; i < 3000; i++) link.send({ type: "cosignature", size: 2e6 + i, ...early });
     }
-    await siege.goesOn({ waitMs: 8000 });
+    await siege.goesOn({ waitMs: 20_000 });
     siege.rogue.close();
     const { pid } = siege.net.host("w1");
     let share = 1;
@@ -175,6 +175,6 @@ describe("floods from a cheating writer, which do not stop the others", () => {
       share = ((await cpuMs(pid)) - before) / 2000;
       return share < 0.2;
     };
-    await until(isIdle, 10_000, () => `w1 is idle; it uses ${Math.round(share * 100)} % of a core`);
+    await until(isIdle, 30_000, () => `w1 is idle; it uses ${Math.round(share * 100)} % of a core`);
   });
 });

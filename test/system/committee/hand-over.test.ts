@@ -2,13 +2,12 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, before, describe, test } from "node:test";
+import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { readOrder } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
-import { type SlowLink, slowLinkTo } from "../../support/http/slow-link.ts";
 import { Appender } from "../../support/mirror/appender.ts";
 import { isLong } from "../../support/scope.ts";
 
@@ -38,32 +37,32 @@ function turnsOf(name: Turn["name"], count: number): Turn[] {
   }));
 }
 
-describe("epoch changes, on real files", () => {
-  let net: Net;
-  const appender = new Appender();
-  let epoch = 0;
-  const endEpoch = (): Promise<unknown> =>
-    net.run("epoch", "end", "--sign-with", net.testnet.administratorKey);
+const endEpoch = (net: Net): Promise<unknown> =>
+  net.run("epoch", "end", "--sign-with", net.testnet.administratorKey);
 
-  before(async () => {
-    net = await startNet({ writers: 1, readers: 1 });
-  });
-  after(() => {
-    appender.isOver = true;
-    return net.stop();
-  });
+const turns = [...turnsOf("w0", 3), ...turnsOf("r0", 1)];
+/** Each start of a host or command verifies all earlier epochs. */
+const turnsPerNetwork = 20;
 
-  test("a host killed during an epoch change completes it, and loses no message", async (t) => {
+for (let from = 0; from < turns.length; from += turnsPerNetwork)
+  test(`a host killed during an epoch change completes it, and loses no message (from turn ${from})`, async (t) => {
+    const net = await startNet({ writers: 1, readers: 1 });
+    const appender = new Appender();
+    t.after(() => {
+      appender.isOver = true;
+      return net.stop();
+    });
+    let epoch = 0;
     const hosts = [net.host("w0"), net.host("r0")];
     const running = appender.run(net.host("w0"));
-    for (const turn of [...turnsOf("w0", 3), ...turnsOf("r0", 1)]) {
+    for (const turn of turns.slice(from, from + turnsPerNetwork)) {
       const { name, step, mode } = turn;
       const host = net.host(name);
       epoch++;
       await host.end();
       const at = `${step}:${mode}:${handOver[name].first(epoch)}`;
       await host.start(["env", `NODE_OPTIONS=--import=${failpoint}`, `SMALTI_FAILPOINT=${at}`]);
-      const told = endEpoch();
+      const told = endEpoch(net);
       await until(() => !host.isRunning, 20_000, `${name} dies at ${at}`);
       await host.start();
       await told;
@@ -88,52 +87,41 @@ describe("epoch changes, on real files", () => {
     }
   });
 
-  test("a joiner on a slow link becomes a writer only once it has all data", async () => {
-    const archive = join(net.directory, "archive");
-    await mkdir(archive);
-    await writeFile(join(archive, "large"), randomBytes(1_000_000));
-    await net.must("publish", archive, "large");
-    const writer = net.host("w0");
-    let link: SlowLink | undefined;
-    let joiner: HostProcess | undefined;
-    const report = async (): Promise<EpochReport> =>
-      (await (await fetch(`${writer.http}/.smalti/epoch.json`)).json()) as EpochReport;
-    const members = async (at: HostProcess) => {
-      const said = await net.must("member", "history", "-o", "json", "--from", at.http);
-      return (JSON.parse(said) as { members: string[] }[]).at(-1)?.members;
-    };
-    try {
-      link = await slowLinkTo(writer.http, 20_000);
-      // The joiner gets all its data over the slow link.
-      const { host, request } = await joinerOf(net, "n0", { from: link.url });
-      joiner = host;
-      await host.start();
-      const by = ["--sign-with", net.testnet.administratorKey];
-      await net.must("member", "replace", "w0", request, ...by);
-      await until(
-        async () => (await report()).joining.length === 1,
-        10_000,
-        "the joiner is listed",
-      );
-      await endEpoch();
-      await until(
-        async () => (await writer.status()).epoch === epoch + 1,
-        20_000,
-        "the next epoch begins",
-      );
-      assert.deepEqual(await members(writer), ["w0"], "the joiner is not ready, and left out");
-      link.bytesPerS = 1e9;
-      await until(
-        async () => (await report()).joining.every(({ isReady }) => isReady),
-        30_000,
-        "the joiner is ready",
-      );
-      await endEpoch();
-      await until(async () => (await host.status()).isSigning === true, 20_000, "the joiner signs");
-      assert.deepEqual(await members(host), ["n0"]);
-    } finally {
-      await joiner?.end("SIGKILL");
-      link?.end();
-    }
+test("a joiner with little bandwidth becomes a writer only once it has all data", async (t) => {
+  const net = await startNet({ writers: 1, readers: 0 });
+  let joiner: HostProcess | undefined;
+  t.after(async () => {
+    await joiner?.end("SIGKILL");
+    await net.stop();
   });
+  const archive = join(net.directory, "archive");
+  const content = randomBytes(8_000_000);
+  await mkdir(archive);
+  await writeFile(join(archive, "file"), content);
+  await net.must("publish", archive, "large");
+  const writer = net.host("w0");
+  const joining = async () =>
+    ((await (await fetch(`${writer.http}/.smalti/epoch.json`)).json()) as EpochReport).joining;
+  const members = async (at: HostProcess) => {
+    const history = await net.must("member", "history", "-o", "json", "--from", at.http);
+    return (JSON.parse(history) as { members: string[] }[]).at(-1)?.members;
+  };
+  const { host, request } = await joinerOf(net, "n0", { from: writer.http });
+  joiner = host;
+  await host.start(["env", "SMALTI_REPLICATION_BWLIMIT_IN=50k"]);
+  await net.must("member", "replace", "w0", request, "--sign-with", net.testnet.administratorKey);
+  await until(async () => (await joining()).length === 1, 10_000, "the joiner is listed");
+  await endEpoch(net);
+  await until(async () => (await host.tryStatus())?.epoch === 1, 20_000, "the next epoch begins");
+  assert.deepEqual(await members(writer), ["w0"], "the joiner is not ready, and left out");
+
+  await host.end();
+  await host.start();
+  await until(async () => (await joining())[0]?.isReady === true, 30_000, "the joiner is ready");
+  await endEpoch(net);
+  await until(async () => (await host.status()).isSigning === true, 20_000, "the joiner signs");
+  assert.deepEqual(await members(host), ["n0"]);
+  await writer.end();
+  const response = await fetch(`${host.http}/large/file`);
+  assert.ok(content.equals(Buffer.from(await response.arrayBuffer())));
 });
