@@ -419,4 +419,18 @@ export const broadcastMutants = [
     says: "epoch discovery: no hops are pushed",
     test: "walk/dropped-history",
   },
+  {
+    file: "core/replica/replica.js",
+    find: "size > splitSize",
+    put: "false",
+    says: "split: a member that has signed certifies a later checkpoint",
+    test: "walk/disasters",
+  },
+  {
+    file: "app/host/committee/epoch-discovery.js",
+    find: "store.awaitsSplit",
+    put: "false",
+    says: "split: a member that has signed follows a later epoch",
+    test: "app/committee/refounding-service",
+  },
 ];

@@ -920,7 +920,7 @@ export const mutants = [
   },
   {
     file: "core/replica/replica.js",
-    find: "if (recovery.guard.joined !== undefined)\n            this.leave();",
+    find: "if (recovery.guard.joined !== undefined)\n            this.leave(recovery.guard.joined);",
     put: "",
     says: "who has left a group vouches for it after a restart",
   },

@@ -5,8 +5,10 @@ import { type IncomingMessage, Server, type ServerResponse } from "node:http";
 import { join } from "node:path";
 import { mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { SplitFollower } from "../../src/app/host/committee/split/split-follower.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { defined } from "../../src/core/base/index.ts";
+import { Replica } from "../../src/core/replica/replica.ts";
 import { start, stop } from "../walk/steps/accidents.ts";
 import { endEpoch } from "../walk/steps/members.ts";
 import { found, operate } from "../walk/steps/split.ts";
@@ -39,6 +41,26 @@ function failFirstReceipt(): void {
   );
 }
 
+/** w0 and w1 sign a split. Before their group is founded, w2 and w3 return, and certify the result of a command. */
+async function certifyAfterSigning(world: World, command: readonly string[]): Promise<void> {
+  mock.method(Replica.prototype, "onCosignature", () => []);
+  await world.breakOff(4000, ...command);
+  for (const name of ["w2", "w3"]) await stop(world, name);
+  mock.restoreAll();
+  const follow = mock.method(SplitFollower.prototype, "follow", async () => undefined);
+  await assert.rejects(found(world, ["w0", "w1"]), /are a group/);
+  assert.ok(follow.mock.callCount() > 0);
+  for (const name of ["w2", "w3"]) await start(world, name);
+  await sleep(20_000);
+  mock.restoreAll();
+  await stop(world, "w0");
+  await start(world, "w0");
+  await sleep(20_000);
+  await publish(world, "w0", "here");
+  await found(world, ["w2", "w3"]);
+  await publish(world, "w2", "there");
+}
+
 const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
   async rejoin(world) {
     for (const name of ["w2", "w3"]) await stop(world, name);
@@ -53,6 +75,17 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await rejoin();
     assert.equal(await operate(world, "w0", "cat", "tree/file"), "good");
   },
+  async lateUpdate(world) {
+    const directory = await world.tree(new Map([["file", "late"]]));
+    await certifyAfterSigning(world, [
+      "publish",
+      directory,
+      "late",
+      "--key",
+      world.net.publisherKey,
+    ]);
+  },
+  lateEpoch: (world) => certifyAfterSigning(world, ["epoch", "end", ...world.signing()]),
   async ceremony(world) {
     const keys = [await world.newKey("administrator"), await world.newKey("administrator")];
     const names = keys.map(({ signer }) => signer.publicKey);

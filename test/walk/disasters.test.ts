@@ -8,6 +8,9 @@ const main = fileURLToPath(new URL("../machine/disasters.js", import.meta.url));
 
 for (const [story, title] of Object.entries({
   rejoin: "split rejoin keeps the order of updates if it fails, and is repeated",
+  lateUpdate:
+    "members that have signed a split enter its group, although an update is certified meanwhile",
+  lateEpoch: "members that have signed a split enter its group, although the epoch ends meanwhile",
   ceremony: "a ceremony does not refound a network that has recovered meanwhile",
 }))
   test(title, whenThorough, async () => {

@@ -9,7 +9,7 @@ import type { HostRecord, WriterEffect } from "./effects.ts";
 import { certifiedWrites, Executor, type ExecutorEffect } from "./executor.ts";
 import { mirrorConfigOf } from "./network-config.ts";
 import { batchesToReplay, type HostRecovery } from "./recovery.ts";
-import { type CertifiedPoint, certifiedPointOf } from "./splitting.ts";
+import { type CertifiedPoint, certifiedPointOf, type JoinRecord } from "./splitting.ts";
 import { UncertifiedWork } from "./uncertified-work.ts";
 
 /** An effect for the host, a record for the guard, or a cosignature or contradiction to send to the other writers. */
@@ -27,6 +27,8 @@ export class Replica {
   readonly #recovery: HostRecovery;
   readonly #protocol: Protocol;
   #certified: CertifiedPoint | undefined;
+  /** Log size at which the group begins that this host has joined. */
+  #splitSize: number | undefined;
 
   constructor(options: {
     readonly network: Network;
@@ -46,7 +48,7 @@ export class Replica {
     const self = { author, signer: cosignSigner };
     const guard = recovery.guard.checkpoint;
     this.#cosigning = new Cosigning({ network, verifier, self, guard, leaseEveryMs });
-    if (recovery.guard.joined !== undefined) this.leave();
+    if (recovery.guard.joined !== undefined) this.leave(recovery.guard.joined);
   }
 
   get state(): MirrorState {
@@ -78,8 +80,12 @@ export class Replica {
     return this.#certified;
   }
 
-  /** Stops cosigning permanently: the host joined a group that splits off. */
-  leave(): void {
+  /**
+   * Stops cosigning permanently: the host joined a group that splits off. It stays at that group's checkpoint, since it
+   * could not enter the group from a later one.
+   */
+  leave({ size }: JoinRecord): void {
+    this.#splitSize = size;
     this.#cosigning.leave();
   }
 
@@ -156,6 +162,11 @@ export class Replica {
     return this.#unlessDiverged(effects);
   }
 
+  #passesSplit(size: number): boolean {
+    const splitSize = this.#splitSize;
+    return splitSize !== undefined && this.#certified?.size === splitSize && size > splitSize;
+  }
+
   #fromCosigning(cosigned: readonly CosignEffect[]): ReplicaEffect[] {
     const effects: ReplicaEffect[] = [];
     for (const effect of cosigned) {
@@ -163,6 +174,7 @@ export class Replica {
         this.#divergence.onCertified(effect.due.size);
         this.#uncertified.onCertified(effect.due.commit);
         const state = this.#executor.takeDueState(effect.due.size);
+        if (this.#passesSplit(effect.due.size)) continue;
         if (state !== undefined) {
           assert(state.log.size >= (this.#certified?.size ?? 0), "certified logs only grow");
           assert(state.log.size <= this.state.log.size, "what is certified was executed here");

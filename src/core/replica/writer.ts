@@ -459,7 +459,7 @@ export class WriterHost {
       case "guard-split":
         this.#step.records.push(effect);
         // What this group orders from now on is lost to the new group: the host neither orders nor cosigns it.
-        this.#replica.leave();
+        this.#replica.leave(effect.record);
         return this.#stepConsensus({ type: "leave" }, nowMs);
       default:
         return void this.#step.effects.push(effect);

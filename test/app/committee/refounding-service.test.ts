@@ -24,13 +24,15 @@ async function hostOf(t: TestContext, alive = 0) {
   const later = log.note();
   const state = new SimStateStore(() => undefined);
   const advanceEpoch = t.mock.fn();
-  const parts = { network, newest: network, verifier, heads: {}, store: { state }, advanceEpoch };
+  const store = { state, awaitsSplit: false };
+  const parts = { network, newest: network, verifier, heads: {}, store, advanceEpoch };
   const discovery = new EpochDiscovery(parts as never);
   const service = new RefoundingService({ ...parts, discovery } as never);
   const hops = () => [...readHops(state, network, network.epoch)];
   return {
     service,
     discovery,
+    store,
     state,
     document,
     advanceEpoch,
@@ -44,6 +46,13 @@ test("an acknowledged refounding is durable", async (t) => {
   assert.ok((await service.accept(wire)).ok);
   state.restore(state.backup());
   assert.deepEqual(hops(), [wire]);
+});
+
+test("a host that waits for the group of a split follows no later epoch", async (t) => {
+  const { service, store, wire, hops } = await hostOf(t);
+  store.awaitsSplit = true;
+  const result = await service.accept(wire);
+  assert.deepEqual([!result.ok && result.error.code, hops()], ["OTHER_GROUP", []]);
 });
 
 test("no document replaces a stored hop or reopens the epoch, at the same time or later", async (t) => {

@@ -3,12 +3,11 @@ import { bytes, list, read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { isAliveAfter, verifyHop } from "../../../core/proof/index.ts";
-import type { StateStore } from "../../../io/ports/index.ts";
 import { fetchHops, type VerifiedHop } from "../../client/verify/index.ts";
 import { call, checkpointEndpoint } from "../../shared/api/index.ts";
 import { RecentActions, type Service } from "../../shared/async/index.ts";
 import type { SsrfGuard } from "../../shared/http/index.ts";
-import { isRefoundingRefused, storeHop } from "../store/index.ts";
+import { type HostStore, isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { refoundingFault } from "./hops.ts";
@@ -23,7 +22,7 @@ interface DiscoveryDeps {
   readonly newest: Network;
   readonly verifier: Verifier;
   readonly heads: Heads;
-  readonly store: { readonly state: StateStore };
+  readonly store: Pick<HostStore, "state" | "awaitsSplit">;
   readonly log: Log;
   readonly advanceEpoch: () => void;
 }
@@ -92,11 +91,11 @@ export class EpochDiscovery implements Service {
     const { signal } = this.#stop;
     const hops = await fetchHops(server, trust, { signal, ssrfGuard }).catch(() => []);
     const { isExtended, fault } = await this.adopt(hops);
-    if (fault !== undefined) log.warn({ server }, `not following a refounding: ${fault.detail}`);
+    if (fault !== undefined) log.warn({ server }, `not following a later epoch: ${fault.detail}`);
     if (isExtended) advanceEpoch();
   }
 
-  /** Stores hops that continue {@link newest}, up to the first refounding that this host refuses. */
+  /** Stores hops that continue {@link newest}, up to the first one that this host refuses. */
   async adopt(
     hops: readonly VerifiedHop[],
   ): Promise<{ readonly isExtended: boolean; readonly fault: Fault | undefined }> {
@@ -117,6 +116,11 @@ export class EpochDiscovery implements Service {
 
   #localFault({ to }: VerifiedHop): Fault | undefined {
     const { store, heads, verifier } = this.#deps;
+    if (store.awaitsSplit)
+      return {
+        code: "OTHER_GROUP",
+        detail: "this host has signed a split, and waits for its group; see: smalti split show",
+      };
     if (!isRefoundingRefused(to, { state: store.state, note: heads.newest?.note, verifier }))
       return undefined;
     return {

@@ -53,7 +53,7 @@ import { LogIndex } from "./log/log-index.ts";
 import { readNamedRecords } from "./log/named-records.ts";
 import { PastBatches } from "./log/past-batches.ts";
 import { decodeLogPosition, encodeLogPosition, isBefore } from "./log/positions.ts";
-import { lastCertified, lastDue } from "./stored-state.ts";
+import { lastCertified, lastDue, readMirrorState } from "./stored-state.ts";
 
 /** A peer's request that is served from the write-ahead log. */
 export type LogRequest = Extract<HostEffect, { type: "serve-records" | "serve-range" }>;
@@ -410,6 +410,13 @@ export class HostStore {
       "STORAGE_LOG_CORRUPT",
       `a record of the write-ahead log cannot be decoded: ${result.error.detail}`,
     );
+  }
+
+  /** Whether this host has signed a split, and its certified state is the one with which the new group begins. */
+  get awaitsSplit(): boolean {
+    const { joined } = this.#guard;
+    if (joined === undefined) return false;
+    return readMirrorState(this.state, stateKeys.certifiedState)?.log.size === joined.size;
   }
 
   /** The group and epoch that the data belong to; `undefined` for an empty directory. */
