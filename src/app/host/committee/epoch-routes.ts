@@ -36,14 +36,23 @@ interface EpochServices {
  */
 export function epochRoutes(server: FastifyInstance, current: () => EpochServices): void {
   server.get(hopsEndpoint.route, (request, reply) => {
-    const { group = current().network.group, from = "0" } = request.query as Record<string, string>;
+    const {
+      group = current().network.group,
+      from = "0",
+      limit,
+    } = request.query as Record<string, string>;
     const epoch = parseNatural(from);
-    if (!isDigest(group) || epoch === undefined)
-      return refuseCode(reply, "BAD_REQUEST", "group must be 64 hex digits, and from a number");
+    const count = limit === undefined ? limits.hopsAtOnce : parseNatural(limit);
+    if (!isDigest(group) || epoch === undefined || count === undefined)
+      return refuseCode(
+        reply,
+        "BAD_REQUEST",
+        "group must be 64 hex digits, and from and limit numbers",
+      );
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
-      .send(Buffer.from(encode([...current().changes.hops(group, epoch)])));
+      .send(Buffer.from(encode(current().changes.hops(group, epoch).slice(0, count))));
   });
   server.post(
     pushHopsEndpoint.route,

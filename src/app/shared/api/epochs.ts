@@ -19,14 +19,16 @@ export const timeEndpoint: Endpoint<NoParams, Uint8Array> = {
 };
 
 /** Returns the hops (epoch-change proofs) out of the epoch `from` and later ones, as a CBOR list of byte strings. */
-export const hopsEndpoint: Endpoint<{ readonly group: Digest; readonly from: number }, Uint8Array> =
-  {
-    method: "GET",
-    route: "/.smalti/epochs",
-    url: ({ group, from }) => `/.smalti/epochs${query({ group, from })}`,
-    replyBytesMax: () => limits.syncBytesMax,
-    parse: ok,
-  };
+export const hopsEndpoint: Endpoint<
+  { readonly group: Digest; readonly from: number; readonly limit?: number | undefined },
+  Uint8Array
+> = {
+  method: "GET",
+  route: "/.smalti/epochs",
+  url: ({ group, from, limit }) => `/.smalti/epochs${query({ group, from, limit })}`,
+  replyBytesMax: () => limits.syncBytesMax,
+  parse: ok,
+};
 
 /** A host's signed announcements. An upgrade change carries those of a quorum of writers. */
 export interface ProtocolAnnouncements {

@@ -3,7 +3,7 @@ import { bytes, list, read } from "../../../../core/codec/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import { type Trust, verifyHop } from "../../../../core/proof/index.ts";
 import { call, headEndpoint, hopsEndpoint } from "../../../shared/api/index.ts";
-import { linkedAbort, type RequestOptions } from "../../../shared/http/index.ts";
+import { isTooSlow, linkedAbort, type RequestOptions } from "../../../shared/http/index.ts";
 import { layoutOf, readList } from "../../../shared/static-layout/index.ts";
 import { getMetadata, isPlainRefusal, openPacks } from "../static/plain-http.ts";
 
@@ -20,6 +20,10 @@ interface HopOptions extends Pick<RequestOptions, "timeoutMs" | "signal" | "ssrf
   readonly totalMs?: number;
 }
 
+type PageOptions = RequestOptions & { readonly limit?: number };
+
+/** Hops per response once a full one was too slow. */
+const slowLinkLimit = 4;
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 
 /**
@@ -49,17 +53,22 @@ export async function fetchHops(
 async function* verifiedHops(
   server: string,
   trust: Trust,
-  options: RequestOptions,
+  options: PageOptions,
 ): AsyncGenerator<VerifiedHop> {
-  for (let { network } = trust; ; ) {
-    const before = network;
-    for await (const wire of offeredHops(server, network, options)) {
-      const to = verifyHop({ ...trust, network }, wire);
-      if (!to.ok) return;
-      yield { from: network, to: to.value, wire };
-      network = to.value;
+  let { network } = trust;
+  try {
+    for (let before: Network | undefined; network !== before; ) {
+      before = network;
+      for await (const wire of offeredHops(server, network, options)) {
+        const to = verifyHop({ ...trust, network }, wire);
+        if (!to.ok) return;
+        yield { from: network, to: to.value, wire };
+        network = to.value;
+      }
     }
-    if (network === before) return;
+  } catch (error) {
+    if (options.limit !== undefined || !isTooSlow(error)) throw error;
+    yield* verifiedHops(server, { ...trust, network }, { ...options, limit: slowLinkLimit });
   }
 }
 
@@ -67,11 +76,11 @@ async function* verifiedHops(
 async function* offeredHops(
   server: string,
   { group, epoch }: Network,
-  options: RequestOptions,
+  { limit, ...options }: PageOptions,
 ): AsyncGenerator<Uint8Array> {
   try {
     const wires = read(
-      await call(server, hopsEndpoint, { group, from: epoch }, options),
+      await call(server, hopsEndpoint, { group, from: epoch, limit }, options),
       hopsShape,
       "hops",
     );
