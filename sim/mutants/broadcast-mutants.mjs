@@ -433,4 +433,18 @@ export const broadcastMutants = [
     says: "split: a member that has signed follows a later epoch",
     test: "app/committee/refounding-service",
   },
+  {
+    file: "io/dial/resolver.js",
+    find: "this.#trusted.get(host) ?? ",
+    put: "",
+    says: "resolver: every dial starts a lookup",
+    test: "io/dial/resolver",
+  },
+  {
+    file: "app/shared/http/exchange.js",
+    find: "resolver.untrusted",
+    put: "resolver.trusted",
+    says: "resolver: strangers fill the queue of lookups",
+    test: "io/dial/resolver",
+  },
 ];

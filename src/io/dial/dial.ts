@@ -1,6 +1,7 @@
-import dns, { type LookupAddress } from "node:dns";
+import type { LookupAddress } from "node:dns";
 import { isIP, type LookupFunction, type Socket } from "node:net";
 import { BoundedMap, CodedError } from "../../core/base/index.ts";
+import { fromLookupFunction, resolver } from "./resolver.ts";
 
 /** Time after which the next address is tried as well, milliseconds (RFC 8305 §5). */
 const attemptDelayMs = 250;
@@ -29,7 +30,7 @@ export interface DialOptions {
   /** Milliseconds for the lookup and all attempts together. 0 waits forever. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
-  /** Default: the system's resolver. */
+  /** Default: `resolver.trusted`. */
   readonly lookup?: LookupFunction | undefined;
 }
 
@@ -90,7 +91,7 @@ export function dial(host: string, options: DialOptions): Promise<Socket> {
       if (address !== undefined) attempt(address);
       else if (attempts.size === 0) fail(combine(host, errors));
     };
-    addressesOf(host, options.lookup ?? dns.lookup)
+    addressesOf(host, options.lookup)
       .then((addresses) => {
         untried = inAttemptOrder(addresses, preferredAddress(host));
         tryNext();
@@ -104,7 +105,7 @@ export function dial(host: string, options: DialOptions): Promise<Socket> {
  * several, it finds one with {@link dial}. That costs a round trip.
  */
 export async function chooseAddress(host: string, options: DialOptions): Promise<string> {
-  const addresses = await addressesOf(host, options.lookup ?? dns.lookup);
+  const addresses = await addressesOf(host, options.lookup);
   const [first, ...others] = addresses;
   if (first !== undefined && others.length === 0) return first.address;
   const probe = await dial(host, {
@@ -118,15 +119,13 @@ export async function chooseAddress(host: string, options: DialOptions): Promise
   return remoteAddress;
 }
 
-function addressesOf(host: string, lookup: LookupFunction): Promise<readonly LookupAddress[]> {
+function addressesOf(
+  host: string,
+  lookup: LookupFunction | undefined,
+): Promise<readonly LookupAddress[]> {
   const literal = isIP(host);
   if (literal !== 0) return Promise.resolve([{ address: host, family: literal }]);
-  return new Promise((resolve, reject) => {
-    lookup(host, { all: true, hints: dns.ADDRCONFIG }, (error, result, family = 0) => {
-      if (error) reject(error);
-      else resolve(typeof result === "string" ? [{ address: result, family }] : result);
-    });
-  });
+  return (lookup === undefined ? resolver.trusted : fromLookupFunction(lookup))(host);
 }
 
 /** Puts `preferred` first. The others alternate between IPv4 and IPv6, in the resolver's order (RFC 8305 §4). */

@@ -17,7 +17,14 @@ for (const [name, { isFound }] of Object.entries(slow))
       begin = resolve;
     });
     const url = await serveFor(t, () => begin());
-    const lookup = t.mock.method(dns, "lookup", () => begin());
+    const lookup = t.mock.method(
+      dns,
+      "lookup",
+      (_: string, __: unknown, done: (error: Error) => void) => {
+        t.after(() => done(new Error("timeout")));
+        begin();
+      },
+    );
     const due = [{ key: "mirror", url: isFound ? url : url.replace("127.0.0.1", "localhost") }];
     const parts = {
       neighbours: {

@@ -1,13 +1,7 @@
 import { Agent, type AgentOptions, type ClientRequestArgs } from "node:http";
-import {
-  createConnection,
-  isIP,
-  type LookupFunction,
-  type Socket,
-  type TcpNetConnectOpts,
-} from "node:net";
+import { createConnection, isIP, type Socket, type TcpNetConnectOpts } from "node:net";
 import type { Duplex } from "node:stream";
-import { chooseAddress, type DialOptions, dial } from "../../../io/dial/index.ts";
+import { chooseAddress, type DialOptions, dial, toLookupFunction } from "../../../io/dial/index.ts";
 import { connectWithSharedBuffer } from "./shared-read-buffer.ts";
 
 /** Options of a request that also apply while it connects. Node passes them on to the agent. */
@@ -60,12 +54,14 @@ export function createHttpsAgent(HttpsAgent: typeof Agent, options: AgentOptions
   const connectTls = agent.createConnection.bind(agent);
   agent.createConnection = (target) => {
     const connect = (host: string): Socket => createConnection({ host, port: target.port });
-    const lookup: LookupFunction = (host, { all }, done) =>
-      void chooseAddress(host, { ...target.dialLimits, lookup: target.lookup, connect }).then(
-        (address) =>
-          done(null, all ? [{ address, family: isIP(address) }] : address, isIP(address)),
-        (error: Error) => done(error, []),
-      );
+    const lookup = toLookupFunction(async (host) => {
+      const address = await chooseAddress(host, {
+        ...target.dialLimits,
+        lookup: target.lookup,
+        connect,
+      });
+      return [{ address, family: isIP(address) }];
+    });
     return connectTls({ ...target, lookup });
   };
   return pool;

@@ -1,5 +1,6 @@
 import { type Agent, type ClientRequest, type IncomingMessage, request as plain } from "node:http";
 import { CodedError, codeOf } from "../../../core/base/index.ts";
+import { resolver } from "../../../io/dial/index.ts";
 import { createHttpAgent, createHttpsAgent, type DialLimits } from "./agents.ts";
 import { currentBandwidth } from "./bandwidth.ts";
 import { authHeaderFor } from "./credentials.ts";
@@ -31,7 +32,10 @@ export interface HttpRequest {
  * request may use this same timeout: Node would then leave it the short timeout of the idle connection that it reuses.
  */
 const poolOptions = { keepAlive: true, timeout: 59_999 };
-const guardedPoolOptions = { ...poolOptions, lookup: publicOnlyLookup(privateAddressError) };
+const guardedPoolOptions = {
+  ...poolOptions,
+  lookup: publicOnlyLookup(resolver.untrusted, privateAddressError),
+};
 /**
  * Requests under the SSRF guard have their own pool, so they never reuse a connection whose address was not checked.
  * Bound: Node keeps one pool of connections per server, and closes idle ones after 60 s.

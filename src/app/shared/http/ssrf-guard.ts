@@ -1,5 +1,5 @@
-import { lookup as resolve } from "node:dns";
 import { BlockList, isIP, type LookupFunction } from "node:net";
+import { type Resolve, toLookupFunction } from "../../../io/dial/index.ts";
 
 /**
  * The ranges that the guard against server-side request forgery (SSRF) blocks: addresses that are not globally
@@ -47,14 +47,14 @@ export function hostOf(url: string): string {
  * before the request would resolve the name a second time, and its owner could return another address then (DNS
  * rebinding). Connections to an IP address need no lookup: check these with {@link isPrivateAddress}.
  */
-export function publicOnlyLookup(createError: (target: string) => Error): LookupFunction {
-  return (hostname, options, done) => {
-    resolve(hostname, { ...options, all: true }, (error, addresses) => {
-      if (error !== null) return done(error, []);
-      const blocked = addresses.find(({ address }) => isPrivateAddress(address));
-      if (blocked !== undefined) return done(createError(`${hostname} (${blocked.address})`), []);
-      if (options.all === true) return done(null, addresses);
-      return done(null, addresses[0]?.address ?? "", addresses[0]?.family);
-    });
-  };
+export function publicOnlyLookup(
+  resolve: Resolve,
+  createError: (target: string) => Error,
+): LookupFunction {
+  return toLookupFunction(async (host) => {
+    const addresses = await resolve(host);
+    const blocked = addresses.find(({ address }) => isPrivateAddress(address));
+    if (blocked !== undefined) throw createError(`${host} (${blocked.address})`);
+    return addresses;
+  });
 }

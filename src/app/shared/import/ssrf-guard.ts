@@ -1,6 +1,6 @@
-import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { buildConnector } from "undici";
+import { resolver, toLookupFunction } from "../../../io/dial/index.ts";
 import { isPrivateAddress, publicOnlyLookup } from "../http/index.ts";
 import { authorizationOf, type Login } from "./login.ts";
 import { SourceError } from "./source-error.ts";
@@ -55,15 +55,17 @@ export class SourceSsrfGuard {
   async checkProxiedHost(url: URL): Promise<void> {
     if (this.#allowed.has(hostAndPort(url))) return;
     const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
-    const resolved = isIP(host) === 0 ? await lookup(host, { all: true }).catch(() => []) : [];
+    const resolved = isIP(host) === 0 ? await resolver.trusted(host).catch(() => []) : [];
     const privateAddress = [host, ...resolved.map(({ address }) => address)].find(isPrivateAddress);
     if (privateAddress !== undefined) throw privateAddressError(host);
   }
 
   /** Connector for an HTTP client. It checks every connection after name resolution. */
   get connector(): buildConnector.connector {
-    const unrestricted = buildConnector({});
-    const publicOnly = buildConnector({ lookup: publicOnlyLookup(privateAddressError) });
+    const unrestricted = buildConnector({ lookup: toLookupFunction(resolver.trusted) });
+    const publicOnly = buildConnector({
+      lookup: publicOnlyLookup(resolver.trusted, privateAddressError),
+    });
     return (options, done) => {
       if (this.#allowed.has(hostAndPort(options))) return unrestricted(options, done);
       const address = options.hostname.replace(/^\[(.*)\]$/, "$1");
