@@ -15,8 +15,9 @@ const namesMax = 1024;
  * queues the rest, and cannot cancel any.
  */
 export class NameResolver {
-  /** Bound: `namesMax` each; a name is removed when its lookup ends. */
+  /** Bound: `namesMax`; a name is removed when its lookup ends. */
   readonly #trusted = new Map<string, ReturnType<Resolve>>();
+  /** Bound: the same. */
   readonly #untrusted = new Map<string, ReturnType<Resolve>>();
   readonly #known = new BoundedMap<string, readonly LookupAddress[]>(namesMax, "least-recent");
   #hasUntrustedSystemLookup = false;
