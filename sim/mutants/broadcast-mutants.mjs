@@ -447,4 +447,11 @@ export const broadcastMutants = [
     says: "resolver: strangers fill the queue of lookups",
     test: "io/dial/resolver",
   },
+  {
+    file: "core/replica/follower.js",
+    find: "size > (this.#until?.size ?? size)",
+    put: "false",
+    says: "a follower awaits a checkpoint beyond the end of its epoch",
+    test: "core/replica/follower",
+  },
 ];

@@ -229,6 +229,8 @@ export class FollowerHost {
     if (!verified.ok) return verified;
     const { size } = verified.value.checkpoint;
     if (size === this.#certified?.due.size) return this.#renewLease(verified.value);
+    // A committee that was declared lost may have gone on. Its checkpoints would displace the one at `until`.
+    if (size > (this.#until?.size ?? size)) return ok([]);
     this.#addWaiting(verified.value);
     return this.#compare();
   }

@@ -14,7 +14,7 @@ const own = Buffer.alloc(32, 1);
 const size = 5;
 
 /** A reader at `commit`. Its log has five leaves and the root `own`. A checkpoint is due since commit 7. */
-function reader(commit: number, follows = network): FollowerHost {
+function reader(commit: number, follows = network, more = {}): FollowerHost {
   const first = initialState(network);
   const state = {
     ...first,
@@ -22,6 +22,7 @@ function reader(commit: number, follows = network): FollowerHost {
     log: { size, hashes: [own, own] },
   };
   return new FollowerHost({
+    ...more,
     network: follows,
     verifier: signatures.verifier,
     view: { get: () => undefined, changes: () => undefined },
@@ -120,6 +121,13 @@ test("a reader keeps the nearest checkpoint for comparison while newer ones arri
     "the newest checkpoint is not requested again",
   );
   assert.deepEqual(host.awaited, [size + 3, size + 9]);
+});
+
+test("checkpoints beyond the end of its epoch do not keep a reader from awaiting that end", () => {
+  const host = reader(7, network, { until: { size: size + 3, commit: { index: 9 } } });
+  for (const later of [size + 6, size + 3, size + 9])
+    assert.equal(deliver(host, noteOf(own, [0, 1, 2], later)).fault, undefined);
+  assert.deepEqual(host.awaited, [size + 3]);
 });
 
 test("a state that empty commits moved past the checkpoint is not stored for it", () => {
