@@ -24,6 +24,7 @@ import {
   withOutput,
 } from "../lib/context.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
+import { checkUrlFlag } from "../lib/url-flag.ts";
 import { type HostLabels, labelFlag } from "../members/change.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
@@ -92,11 +93,7 @@ export function advertisedAddresses(
   parseEndpointFlag(net, "--net");
   if (options.admin !== undefined) parseEndpointFlag(options.admin, "--admin");
   parseEndpointFlag(address, "--net-external");
-  if (!URL.canParse(http) || !/^https?:$/.test(new URL(http).protocol))
-    throw new ConfigError(
-      "USAGE",
-      `--external takes a URL like http://host.example:8080, not ${http}`,
-    );
+  checkUrlFlag(http, "--external");
   if (isWildcardAddress(new URL(http).hostname))
     throw new ConfigError(
       "USAGE",

@@ -24,6 +24,7 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { checkUrlFlag } from "../lib/url-flag.ts";
 import { addMember } from "./add-member.ts";
 import {
   fetchEpochReport,
@@ -124,6 +125,7 @@ interface DescribeOptions extends SignerOptions {
 }
 
 async function describe(text: string, options: DescribeOptions): Promise<void> {
+  if (options.http !== undefined) checkUrlFlag(options.http, "--http");
   const trust = await loadNewestTrust(options);
   const member = findMember(trust.network.configuration.members, text);
   const { address = member.address, http = member.http, label = [] } = options;

@@ -10,6 +10,7 @@ import {
 } from "../../../core/base/index.ts";
 import { encode } from "../../../core/codec/index.ts";
 import {
+  type CommitteeChange,
   changeRecordValue,
   changeText,
   independenceFaults,
@@ -87,7 +88,9 @@ export class MembershipService {
         id,
         change: changeText(change),
         waits: next.ok && next.value.waiting.some((waiting) => waiting.id === id),
-        impossible: next.ok ? next.value.impossible.get(id)?.detail : undefined,
+        impossible:
+          this.#obsolescence(change) ??
+          (next.ok ? next.value.impossible.get(id)?.detail : undefined),
       })),
       proposals: [...membership.proposals].map(([id, { change, nonce, signers, untilMs }]) => ({
         id,
@@ -113,6 +116,15 @@ export class MembershipService {
       ),
       warnings: independenceFaults(next.ok ? next.value.configuration : configuration),
     };
+  }
+
+  /** Explains a replacement of a writer that has left since, as after a conviction. The end of the epoch skips it. */
+  #obsolescence(change: CommitteeChange): string | undefined {
+    if (change.kind !== "replace") return undefined;
+    const writers = this.#deps.network.writers.map(({ nodeKey }) => nodeKey);
+    if ([...writers, ...this.#joining().map(({ key }) => key)].includes(change.nodeKey))
+      return undefined;
+    return "the old writer has left already; withdraw this change, and use: smalti member add";
   }
 
   #joining(): EpochReport["joining"] {
