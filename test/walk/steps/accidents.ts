@@ -48,6 +48,9 @@ export function disturb(world: World, random: Prng): Promise<void> | undefined {
   const [lot, who, ms] = [random.below(6), random.below(length), random.below(800)];
   const name = world.model.writers[who];
   if (lot > 1 || name === undefined || !isCalm(world.model)) return undefined;
+  // A writer without a share and a replaced liar each use up the one fault that their sharing tolerates.
+  if (world.model.holdsKey && world.model.mayLackShares && world.observer?.liar !== undefined)
+    return undefined;
   const { cutOff } = world.ground;
   if (lot === 1 && cutOff !== undefined) {
     world.model.mayLackShares = true;
