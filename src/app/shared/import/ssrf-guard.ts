@@ -1,3 +1,4 @@
+import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { buildConnector } from "undici";
 import { resolver, toLookupFunction } from "../../../io/dial/index.ts";
@@ -55,7 +56,8 @@ export class SourceSsrfGuard {
   async checkProxiedHost(url: URL): Promise<void> {
     if (this.#allowed.has(hostAndPort(url))) return;
     const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
-    const resolved = isIP(host) === 0 ? await resolver.trusted(host).catch(() => []) : [];
+    // The proxy may reach address families that this machine lacks, and that `resolver` leaves out.
+    const resolved = isIP(host) === 0 ? await lookup(host, { all: true }).catch(() => []) : [];
     const privateAddress = [host, ...resolved.map(({ address }) => address)].find(isPrivateAddress);
     if (privateAddress !== undefined) throw privateAddressError(host);
   }
@@ -64,7 +66,7 @@ export class SourceSsrfGuard {
   get connector(): buildConnector.connector {
     const unrestricted = buildConnector({ lookup: toLookupFunction(resolver.trusted) });
     const publicOnly = buildConnector({
-      lookup: publicOnlyLookup(resolver.trusted, privateAddressError),
+      lookup: publicOnlyLookup(resolver.untrusted, privateAddressError),
     });
     return (options, done) => {
       if (this.#allowed.has(hostAndPort(options))) return unrestricted(options, done);
