@@ -124,7 +124,7 @@ export class MembershipService {
     const writers = this.#deps.network.writers.map(({ nodeKey }) => nodeKey);
     if ([...writers, ...this.#joining().map(({ key }) => key)].includes(change.nodeKey))
       return undefined;
-    return "the old writer has left already; withdraw this change, and use: smalti member add";
+    return "the old writer has left already; withdraw this change, and use: smalti member add REQUEST";
   }
 
   #joining(): EpochReport["joining"] {
