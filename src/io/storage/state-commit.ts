@@ -26,16 +26,16 @@ const emptyManifest: Manifest = { nextId: manifestId + 1, spaces: {}, obsolete: 
 /** Entries that {@link dissolveRuns} writes in one transaction. */
 const dissolvedEntriesMax = 32_768;
 
-/** Writes entries in one transaction. The last entry of a key wins. */
+/** Writes entries in one transaction. The last entry of a key wins. `entries` may be called twice. */
 export function commitEntries(
   database: StateDatabase,
-  entries: Iterable<RunEntry>,
+  entries: () => Iterable<RunEntry>,
   { hashedSpaces = [], layout = defaultLayout }: StateStoreOptions,
 ): void {
-  database.lmdb.transactionSync(() => {
+  database.transact(() => {
     const manifest = database.manifest();
     const letters = new Set([...hashedSpaces, ...Object.keys(manifest?.spaces ?? {})]);
-    const hashed = writeDirect(database, entries, letters);
+    const hashed = writeDirect(database, entries(), letters);
     if (manifest !== undefined || isLarge(database, hashed.length, layout.directEntriesMax))
       writeRuns(database, hashed, { before: manifest ?? emptyManifest, layout });
     else for (const entry of hashed) database.put(...entry);
@@ -91,12 +91,12 @@ export function dissolveRuns(database: StateDatabase): void {
       const page: RunEntry[] = [];
       for (const entry of stored.range({ start, end: `${letter}0` }))
         if (page.push(entry) > dissolvedEntriesMax) break;
-      lmdb.transactionSync(() => {
+      database.transact(() => {
         for (const entry of page) database.put(...entry);
       });
       start = page[dissolvedEntriesMax]?.[0];
     }
-  lmdb.transactionSync(() => {
+  database.transact(() => {
     const ids = [...lmdb.getKeys({ ...pageIds })];
     for (const id of ids) database.put(id, undefined);
   });

@@ -57,6 +57,19 @@ export class StateDatabase {
     return this.#verify(id, Buffer.from(shared.buffer, shared.byteOffset, shared.length));
   }
 
+  /**
+   * Runs `work` in one transaction, possibly twice. The library caches its list of free pages, and refuses a commit
+   * that uses up the cached list and then returns a page to it. The refusal writes nothing, and drops the cache.
+   */
+  transact(work: () => void): void {
+    try {
+      this.lmdb.transactionSync(work);
+    } catch (error) {
+      if (!String(error).includes("MDB_BAD_TXN")) throw error;
+      this.lmdb.transactionSync(work);
+    }
+  }
+
   /** Writes an entry, or removes it if the value is `undefined`. Call it within a transaction. */
   put(key: DatabaseKey, value: Uint8Array | undefined): void {
     if (value === undefined) return void this.lmdb.remove(key);

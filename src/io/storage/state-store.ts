@@ -202,7 +202,7 @@ export class LmdbStateStore implements StateStore {
   #commitInline(): void {
     try {
       this.#pinned.verify();
-      commitEntries(this.#database, resolveEntries(this.#pending), this.#options);
+      commitEntries(this.#database, () => resolveEntries(this.#pending), this.#options);
       this.#stored.refresh();
       this.#pending.clear();
     } catch (error) {

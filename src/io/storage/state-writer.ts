@@ -31,7 +31,7 @@ function* received(): Generator<RunEntry> {
 }
 
 async function write(): Promise<void> {
-  commitEntries(database, received(), options);
+  commitEntries(database, received, options);
   batches = [];
   await database.lmdb.flushed;
   parentPort?.postMessage("written");

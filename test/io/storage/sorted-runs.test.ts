@@ -209,7 +209,7 @@ describe("a state store with sorted runs", () => {
           { length: count },
           (_, i) => [`b/${hex(first + i)}`, Uint8Array.of(1)] as const,
         );
-        commitEntries(database, entries, { hashedSpaces: ["b"], layout });
+        commitEntries(database, () => entries, { hashedSpaces: ["b"], layout });
       };
       add(0, 50);
       const stale = new StoredEntries(database);
@@ -218,6 +218,28 @@ describe("a state store with sorted runs", () => {
       assert.equal(database.manifest()?.spaces["b"]?.runs.length, 1, "the first run is replaced");
       assert.ok(stale.get(`b/${hex(49)}`));
     }));
+
+  test("repeats a commit that the library's list of free pages refused, once", async (t) => {
+    await onDisk((database) => {
+      const { lmdb } = database;
+      const transact = lmdb.transactionSync.bind(lmdb);
+      let refusals = 1;
+      t.mock.method(lmdb, "transactionSync", (work: () => void) =>
+        transact(() => {
+          work();
+          if (refusals-- > 0) throw new Error("MDB_BAD_TXN: Transaction must abort");
+        }),
+      );
+      function* entries(): Generator<readonly [string, Uint8Array]> {
+        for (let i = 0; i < 100; i++) yield [`${"ab"[i % 2]}/${hex(i)}`, Uint8Array.of(1)];
+      }
+      const write = (): void => commitEntries(database, entries, { hashedSpaces: ["b"], layout });
+      write();
+      refusals = 2;
+      assert.throws(write, /MDB_BAD_TXN/);
+    });
+    assert.equal(texts(store.range(all)).length, 100);
+  });
 
   test("reports a missing manifest as damage, not as an empty store", async () => {
     await commit(0, 50, new Uint8Array(8));

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { isLong } from "../../support/scope.ts";
+import { isLong, whenLong } from "../../support/scope.ts";
 
 const main = fileURLToPath(new URL("../../../bench/main.js", import.meta.url));
 const run = promisify(execFile);
@@ -100,3 +100,12 @@ test("benchmarks run, and do the work that they measure", async () => {
   }
   for (const name of names) checks[name]?.(results[name] ?? []);
 });
+
+test(
+  "an export follows small updates until its ledger has used up the pages that a large one freed",
+  whenLong,
+  async () => {
+    const { stdout } = await run(process.execPath, [main, "export"]);
+    assert.match(stdout, /median update/);
+  },
+);

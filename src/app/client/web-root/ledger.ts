@@ -1,7 +1,7 @@
 // The private records of an export. They are a cache: without them, the next run reads every file again.
 
 import { createHash } from "node:crypto";
-import { open, type RootDatabase } from "lmdb";
+import { ABORT, open, type RootDatabase } from "lmdb";
 import type { Digest } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 
@@ -68,6 +68,15 @@ const endOf = (prefix: string): string => `${prefix.slice(0, -1)}\x7f`;
 
 type Database = RootDatabase<unknown, string>;
 
+/**
+ * Runs `work` in one transaction. The abort makes LMDB drop its cached list of free pages, with which a commit can fail
+ * (see `StateDatabase.transact`). A retry is no option here, because `work` also changes files.
+ */
+function commit(database: Database, work: () => void): void {
+  database.transactionSync(() => ABORT);
+  database.transactionSync(work);
+}
+
 /** The records of one web root. */
 export class Ledger {
   readonly #database: Database;
@@ -82,7 +91,8 @@ export class Ledger {
   }
 
   set(name: "network" | "id", value: string): void {
-    if (this.get(name) !== value) this.#database.putSync(`setting|${name}`, value);
+    if (this.get(name) !== value)
+      commit(this.#database, () => this.#database.putSync(`setting|${name}`, value));
   }
 
   /** The trees that have records. */
@@ -116,18 +126,23 @@ export class TreeLedger {
   }
 
   update(fields: Partial<TreeState>): void {
-    this.#database.putSync(`tree|${this.#tree}`, { ...this.state, ...fields });
+    commit(this.#database, () =>
+      this.#database.putSync(`tree|${this.#tree}`, { ...this.state, ...fields }),
+    );
   }
 
   /** Forgets the tree if no path is left. Returns whether it did. */
   forgetIfEmpty(): boolean {
-    return this.all().next().done === true && this.#database.removeSync(`tree|${this.#tree}`);
+    const key = `tree|${this.#tree}`;
+    if (this.all().next().done !== true || !this.#database.doesExist(key)) return false;
+    commit(this.#database, () => this.#database.removeSync(key));
+    return true;
   }
 
   /** Runs `work` for all items in one transaction. */
   transact<T>(items: readonly T[], work: (item: T) => void): void {
     if (items.length === 0) return;
-    this.#database.transactionSync(() => {
+    commit(this.#database, () => {
       for (const item of items) work(item);
     });
   }
@@ -136,7 +151,7 @@ export class TreeLedger {
     return this.#database.get(this.#key("path", pathKey(path))) as PathRecord | undefined;
   }
 
-  /** Replaces the record of a path. It is dropped if the path is neither wanted nor stored. */
+  /** Replaces the record of a path, within {@link transact}. It is dropped if the path is neither wanted nor stored. */
   put(record: PathRecord): void {
     const key = this.#key("path", pathKey(record.path));
     const before = this.get(record.path);
