@@ -83,6 +83,9 @@ async function measure(
     readonly work: string;
   },
 ): Promise<ServeRow> {
+  // A file is cached at its second request. On a saturated host, a miss takes its connection off the fast path.
+  for (let i = 0; i < 2 * options.files; i++)
+    await (await fetch(`${server.base}/f${i % options.files}`)).arrayBuffer();
   await requests(server, { ...options, seconds: Math.ceil(options.seconds / 3) });
   const before = usageOf(server.pid).cpuS;
   const requestsPerS = await requests(server, options);
