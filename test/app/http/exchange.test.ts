@@ -15,6 +15,7 @@ import {
   borrowPieces,
   discardBody,
   getBytes,
+  linkedAbort,
   ServerError,
   sendRequest,
 } from "../../../src/app/shared/http/index.ts";
@@ -393,4 +394,11 @@ describe("one HTTP exchange", () => {
     await assert.rejects(sendRequest(url(), { method: "PUT", body: broken() }), /the disk is gone/);
     assert.equal(await ended, false);
   });
+});
+
+test("requests to 64 writers share a signal without a warning", (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
+  const { signal } = linkedAbort(undefined);
+  for (let i = 0; i < 64; i++) linkedAbort(signal);
+  assert.equal(warn.mock.callCount(), 0);
 });

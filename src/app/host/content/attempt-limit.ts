@@ -1,4 +1,3 @@
-import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
 import { linkedAbort } from "../../shared/http/index.ts";
@@ -42,7 +41,6 @@ export class AttemptLimit {
     work: (signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
     const { signal, abort, end } = linkedAbort(parent);
-    setMaxListeners(0, signal);
     this.#untilReached({ source, missing, signal }).then(abort, () => undefined);
     try {
       return await work(signal);

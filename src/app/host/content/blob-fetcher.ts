@@ -265,7 +265,6 @@ export class BlobFetcher {
     for (const source of budget?.order(sources) ?? sources) {
       if (missing.size === 0 || this.isStopped) break;
       const { signal, abort, end } = linkedAbort(this.#stop.signal);
-      setMaxListeners(0, signal);
       if (this.#transfers.dropsSlowSources)
         budget?.untilExhausted(source, missing, signal).then(abort, abort);
       try {

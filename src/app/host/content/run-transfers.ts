@@ -1,4 +1,3 @@
-import { setMaxListeners } from "node:events";
 import { CodedError } from "../../../core/base/index.ts";
 import { linkedAbort, setTransferTimeout } from "../../shared/http/index.ts";
 
@@ -38,7 +37,6 @@ export async function runTransfers(
     }
   };
   const running = abortable.map(async (transfer) => {
-    setMaxListeners(0, transfer.stop.signal);
     if (await transfer.run(transfer.stop.signal)) setDeadlines(transfer);
   });
   try {

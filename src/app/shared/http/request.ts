@@ -1,3 +1,4 @@
+import { setMaxListeners } from "node:events";
 import { CodedError, type Digest, hasCode, limits, PieceList } from "../../../core/base/index.ts";
 import { setTransferTimeout } from "./bandwidth.ts";
 import { borrowPieces } from "./borrowed-buffers.ts";
@@ -217,6 +218,8 @@ export function linkedAbort(signal: AbortSignal | undefined): {
   end(): void;
 } {
   const controller = new AbortController();
+  // Each request to a host adds a listener, and Node would warn from the eleventh on.
+  setMaxListeners(0, controller.signal);
   const abort = (): void => controller.abort(signal?.reason);
   if (signal?.aborted === true) abort();
   signal?.addEventListener("abort", abort, { once: true });

@@ -7,6 +7,7 @@ import {
   type VerifiedBase,
 } from "../../../../core/proof/index.ts";
 import { call, refoundingBaseEndpoint } from "../../../shared/api/index.ts";
+import { linkedAbort } from "../../../shared/http/index.ts";
 import type { EpochTrust } from "./epoch-trust.ts";
 import { fetchLeaves } from "./tiles.ts";
 
@@ -67,7 +68,7 @@ export async function proveBase(
   verified: VerifiedBase,
   servers: readonly string[],
 ): Promise<ProvenBase | undefined> {
-  const stop = new AbortController();
+  const stop = linkedAbort(undefined);
   const timer = setTimeout(() => stop.abort(), leavesMs);
   const proofs = servers.map(async (server) => {
     const laterLeaves = await fetchLaterLeaves(server, verified, stop.signal);
