@@ -206,8 +206,7 @@ for (const name of positionals.length === 0 ? usual : positionals) {
     for (const line of markdownOf(rows as readonly WanRow[])) printLine(line);
     continue;
   }
-  const [first = {}] = rows;
-  const heads = Object.keys(first);
+  const heads = [...new Set(rows.flatMap((row) => Object.keys(row)))];
   printTable(
     heads,
     rows.map((row) => heads.map((head) => text((row as Row)[head]))),
