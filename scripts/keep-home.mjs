@@ -1,5 +1,5 @@
 // Saves the home directories of a small network as a release wrote them, for test/app/store/released-homes.test.ts: node scripts/keep-home.mjs NAME MAIN.
-// MAIN is the built command line of that release (dist/smalti/main.js in its checkout), NAME its commit.
+// MAIN is the built command line of that release (dist/smalti/main.js in its checkout), NAME its number.
 import { execFileSync, spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 
 const [name, main] = process.argv.slice(2);
 if (name === undefined || main === undefined) {
-  console.error("usage: node scripts/keep-home.mjs COMMIT PATH/TO/main.js");
+  console.error("usage: node scripts/keep-home.mjs NAME PATH/TO/main.js");
   process.exit(2);
 }
 const work = mkdtempSync(join(tmpdir(), "smalti-home-"));
@@ -44,35 +44,27 @@ try {
   writeFileSync(join(tree, "small.txt"), "second\n");
   smalti("publish", tree, "files", "--receipt", "receipt.json");
   smalti("log", "append", "one", "two", "three");
-  const verbs = smalti("--help");
   const administrator = ["--sign-with", join(net, "keys", "administrator.json")];
-  if (/^ +ref /m.test(verbs)) {
-    smalti("ref", "set", "--key", join(net, "keys", "publisher.json"), "greeting", "hello");
-    smalti("epoch", "end", ...administrator);
-    await until(async () => (await statuses()).every(({ epoch }) => epoch === 1));
-    writeFileSync(join(tree, "small.txt"), "third\n");
-    smalti("publish", tree, "files", "--receipt", "receipt.json");
-  }
-  // Takedown notices, and threshold keys of a sole writer, both came with protocol version 4.
-  if (/^ +takedown /m.test(verbs)) {
-    smalti("key", "create", "kept", ...administrator);
-    smalti("key", "sign", "kept", "signed/text", "--as", "signify", ...administrator);
-    writeFileSync(join(work, "kept.pub"), smalti("key", "show", "kept", "--as", "signify"));
-    kept.push("kept.pub");
-    const signed = join(work, "signed");
-    mkdirSync(signed);
-    writeFileSync(join(signed, "text"), "signed\n");
-    writeFileSync(join(signed, "leak.txt"), "published by mistake\n");
-    smalti("publish", signed, "signed");
-    smalti("takedown", "signed/leak.txt", "--reason", "a mistake");
-  }
-  if (/^ +embargo /m.test(verbs)) {
-    // Still open when the hosts stop, and due when a later release opens them.
-    const later = join(work, "later");
-    mkdirSync(later);
-    writeFileSync(join(later, "secret.txt"), "not yet\n");
-    smalti("publish", later, "later", "--embargo", new Date(Date.now() + 90_000).toISOString());
-  }
+  smalti("ref", "set", "--key", join(net, "keys", "publisher.json"), "greeting", "hello");
+  smalti("epoch", "end", ...administrator);
+  await until(async () => (await statuses()).every(({ epoch }) => epoch === 1));
+  writeFileSync(join(tree, "small.txt"), "third\n");
+  smalti("publish", tree, "files", "--receipt", "receipt.json");
+  smalti("key", "create", "kept", ...administrator);
+  smalti("key", "sign", "kept", "signed/text", "--as", "signify", ...administrator);
+  writeFileSync(join(work, "kept.pub"), smalti("key", "show", "kept", "--as", "signify"));
+  kept.push("kept.pub");
+  const signed = join(work, "signed");
+  mkdirSync(signed);
+  writeFileSync(join(signed, "text"), "signed\n");
+  writeFileSync(join(signed, "leak.txt"), "published by mistake\n");
+  smalti("publish", signed, "signed");
+  smalti("takedown", "signed/leak.txt", "--reason", "a mistake");
+  // Still open when the hosts stop, and due when a later release opens them.
+  const later = join(work, "later");
+  mkdirSync(later);
+  writeFileSync(join(later, "secret.txt"), "not yet\n");
+  smalti("publish", later, "later", "--embargo", new Date(Date.now() + 90_000).toISOString());
   smalti("proof", "make", "files/small.txt", "--out", "small.tlog-proof");
   await until(async () => {
     const [writer, reader] = await statuses();

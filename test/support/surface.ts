@@ -91,7 +91,7 @@ function rowsIn(record: string): ReadonlyMap<string, ReadonlyMap<string, Row>> {
       sections.set(section, rows);
       continue;
     }
-    const [, since, what, gone] = /^(\w+) (.+?)(?: # gone: (.+))?$/.exec(line) ?? [];
+    const [, since, what, gone] = /^([\w.]+) (.+?)(?: # gone: (.+))?$/.exec(line) ?? [];
     if (since === undefined || what === undefined || sections.size === 0) continue;
     const [thing, isRequired] = [what.replace(required, ""), what.endsWith(required)];
     rows.set(thing, { thing, since, isRequired, gone });

@@ -15,15 +15,15 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
   { release: "dfc8607", format: 0, tail: 3, text: "second\n", hasRegisters: false },
   { release: "72dbc73", format: 1, tail: 3, text: "third\n", hasRegisters: true },
   { release: "e2358df", format: 2, tail: 3, text: "third\n", hasRegisters: true, hasEmbargo: true },
-  {
-    release: "b51a3d6b",
+  ...["b51a3d6b", "0.4.0"].map((release) => ({
+    release,
     format: 3,
     tail: 3,
     text: "third\n",
     hasRegisters: true,
     hasEmbargo: true,
     hasKey: true,
-  },
+  })),
 ])
   describe(`a network that release ${release} wrote`, () => {
     let work: string;
@@ -153,10 +153,10 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
     test("upgrades to the newest protocol version, with all that it has", whenAll, async () => {
       const sign = ["--sign-with", join(work, "net", "keys", "administrator.json"), ...state()];
       const publisher = ["--key", join(work, "net", "keys", "publisher.json"), ...state()];
-      await must("epoch", "upgrade", ...sign);
-      await must("epoch", "end", ...sign);
       const isUpgraded = (): boolean =>
         writer.status().protocol?.version === protocolVersions.newest;
+      if (!isUpgraded()) await must("epoch", "upgrade", ...sign);
+      await must("epoch", "end", ...sign);
       await until(isUpgraded, 20_000, "the writer runs the newest version");
       await must("publish", "new", "upgraded", ...publisher);
       assert.equal(await must("cat", "files/small.txt", ...state()), text);
