@@ -20,7 +20,8 @@ export class NameResolver {
   /** Bound: the same. */
   readonly #untrusted = new Map<string, ReturnType<Resolve>>();
   readonly #known = new BoundedMap<string, readonly LookupAddress[]>(namesMax, "least-recent");
-  #hasUntrustedSystemLookup = false;
+  /** Resolves when the last queued system lookup of an untrusted name has ended; unset without any. */
+  #lastInQueue: Promise<void> | undefined;
   #direct: dns.promises.Resolver | undefined;
 
   /** Resolves a name that an operator or the committee chose. While that hangs or fails, the last addresses count. */
@@ -65,21 +66,32 @@ export class NameResolver {
     return result;
   };
 
-  async #lookUpUntrusted(host: string): ReturnType<Resolve> {
-    if (this.#hasUntrustedSystemLookup) return this.#query(host);
-    this.#hasUntrustedSystemLookup = true;
-    try {
-      return await systemLookup(host);
-    } finally {
-      this.#hasUntrustedSystemLookup = false;
-    }
+  /**
+   * Returns what the system knows of an untrusted name, in all address families. It waits for the other system lookups
+   * of such names, so callers must bound their number.
+   */
+  readonly untrustedInFull: Resolve = (host) => this.#enqueue(() => systemLookup(host, 0));
+
+  #lookUpUntrusted(host: string): ReturnType<Resolve> {
+    if (this.#lastInQueue !== undefined) return this.#query(host);
+    return this.#enqueue(() => systemLookup(host));
+  }
+
+  #enqueue(lookUp: () => ReturnType<Resolve>): ReturnType<Resolve> {
+    const result = this.#lastInQueue?.then(lookUp) ?? lookUp();
+    const leave = (): void => {
+      if (this.#lastInQueue === ended) this.#lastInQueue = undefined;
+    };
+    const ended: Promise<void> = result.then(leave, leave);
+    this.#lastInQueue = ended;
+    return result;
   }
 
   async #query(host: string): ReturnType<Resolve> {
     this.#direct ??= new dns.promises.Resolver({ timeout: 2000, tries: 2 });
     const queries = [this.#direct.resolve4(host), this.#direct.resolve6(host)] as const;
     const [v4, v6] = await Promise.allSettled(queries);
-    if (v4.status === "rejected" && v6.status === "rejected") throw v4.reason;
+    if (v4.status === "rejected" && v6.status === "rejected") throw asSystemError(v4.reason);
     const addressesIn = (result: typeof v4, family: number): LookupAddress[] =>
       result.status === "fulfilled" ? result.value.map((address) => ({ address, family })) : [];
     return [...addressesIn(v4, 4), ...addressesIn(v6, 6)];
@@ -89,8 +101,14 @@ export class NameResolver {
 /** The resolver of this process, whose thread pool all hosts and clients in it share. */
 export const resolver: NameResolver = new NameResolver();
 
-function systemLookup(host: string): ReturnType<Resolve> {
-  return fromLookupFunction(dns.lookup)(host);
+function systemLookup(host: string, hints?: number): ReturnType<Resolve> {
+  return fromLookupFunction(dns.lookup, hints)(host);
+}
+
+/** Gives the error of a direct query the code that the system's resolver would use. */
+function asSystemError(error: NodeJS.ErrnoException): Error {
+  const isAbsent = error.code === "ENOTFOUND" || error.code === "ENODATA";
+  return Object.assign(error, { code: isAbsent ? "ENOTFOUND" : "EAI_AGAIN" });
 }
 
 async function tooMany(host: string): Promise<never> {
@@ -101,10 +119,13 @@ async function tooMany(host: string): Promise<never> {
 }
 
 /** Adapts a `lookup` option of Node. */
-export function fromLookupFunction(lookup: LookupFunction): Resolve {
+export function fromLookupFunction(
+  lookup: LookupFunction,
+  hints: number = dns.ADDRCONFIG,
+): Resolve {
   return (host) =>
     new Promise((resolve, reject) => {
-      lookup(host, { all: true, hints: dns.ADDRCONFIG }, (error, result, family = 0) => {
+      lookup(host, { all: true, hints }, (error, result, family = 0) => {
         if (error) reject(error);
         else resolve(typeof result === "string" ? [{ address: result, family }] : result);
       });

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import dns from "node:dns";
 import { type TestContext, test } from "node:test";
 import { sendRequest } from "../../../src/app/shared/http/index.ts";
+import { SourceSsrfGuard } from "../../../src/app/shared/import/ssrf-guard.ts";
 import { dial } from "../../../src/io/dial/index.ts";
 import { NameResolver } from "../../../src/io/dial/resolver.ts";
 
@@ -54,4 +55,28 @@ test("names from strangers take one lookup of the system, and the others still p
       { code: i === 0 ? "SILENT" : "WITHIN_NETWORK" },
     );
   assert.equal(running.length, 1);
+});
+
+test("the checks of an import behind a proxy take one lookup of the system at a time", async (t) => {
+  const running = hangingLookups(t);
+  const guard = new SourceSsrfGuard({ url: "http://source.invalid", login: undefined, also: [] });
+  const checks = [0, 1, 2].map((i) => guard.checkProxiedHost(new URL(`http://t${i}.invalid`)));
+  for (const check of checks) {
+    await new Promise(setImmediate);
+    assert.equal(running.length, 1);
+    running.pop()?.(null, at("127.0.0.1"));
+    await assert.rejects(check, /a private address/);
+  }
+});
+
+test("a direct query fails with the codes of the system's resolver", async (t) => {
+  hangingLookups(t);
+  for (const method of ["resolve4", "resolve6"] as const)
+    t.mock.method(dns.promises.Resolver.prototype, method, (code: string) =>
+      Promise.reject({ code }),
+    );
+  const { untrusted } = new NameResolver();
+  untrusted("hangs.invalid").catch(() => undefined);
+  await assert.rejects(untrusted("ESERVFAIL"), { code: "EAI_AGAIN" });
+  await assert.rejects(untrusted("ENODATA"), { code: "ENOTFOUND" });
 });

@@ -1,4 +1,3 @@
-import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { buildConnector } from "undici";
 import { resolver, toLookupFunction } from "../../../io/dial/index.ts";
@@ -56,8 +55,8 @@ export class SourceSsrfGuard {
   async checkProxiedHost(url: URL): Promise<void> {
     if (this.#allowed.has(hostAndPort(url))) return;
     const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
-    // The proxy may reach address families that this machine lacks, and that `resolver` leaves out.
-    const resolved = isIP(host) === 0 ? await lookup(host, { all: true }).catch(() => []) : [];
+    // The proxy may reach address families that this machine lacks, and have the same hosts file.
+    const resolved = isIP(host) === 0 ? await resolver.untrustedInFull(host).catch(() => []) : [];
     const privateAddress = [host, ...resolved.map(({ address }) => address)].find(isPrivateAddress);
     if (privateAddress !== undefined) throw privateAddressError(host);
   }
