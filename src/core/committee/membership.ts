@@ -214,8 +214,14 @@ function withoutImpossible(
  * Why a withdrawal would keep the epoch from ending: other planned changes rely on the withdrawn one. Once the rule
  * `impossibleChangesWaitMs` applies, those changes wait instead.
  */
-export function withdrawalFault(after: Announcements, context: ChangeContext): Fault | undefined {
+export function withdrawalFault(
+  before: Announcements,
+  after: Announcements,
+  context: ChangeContext,
+): Fault | undefined {
   if (hasDatedRule("impossibleChangesWaitMs", context)) return undefined;
+  // A plan that is impossible already may need several withdrawals.
+  if (!nextEpoch(before, { ...context, isEverybodyReady: true }).ok) return undefined;
   const next = nextEpoch(after, { ...context, isEverybodyReady: true });
   return next.ok ? undefined : next.error;
 }

@@ -78,8 +78,10 @@ describe("a committee has 1 to 64 writers, whatever administrators sign", () => 
     });
     assert.ok(again.ok && again.value.kind === "refused", "an impossible one is not planned");
     const [early, late] = [{ ...now, tsMs: now.tsMs - 1 }, now];
-    assert.ok(withdrawalFault(left, early) !== undefined, "until then, nobody withdraws it");
-    assert.equal(withdrawalFault(left, late), undefined);
+    const both = [add, remove].reduce(plan, emptyMembership);
+    assert.ok(withdrawalFault(both, left, early) !== undefined, "until then, nobody withdraws it");
+    assert.equal(withdrawalFault(both, left, late), undefined);
+    assert.equal(withdrawalFault(left, left, early), undefined, "the plan was impossible before");
     const other = { id: idOf(3), change: { kind: "add", join: join("w5") } } as const;
     const ready = new Set([key("w5 node")]);
     const then = nextEpoch({ ...plan(left, other), ready }, now);

@@ -190,7 +190,7 @@ export class MembershipService {
     }
     const dependencyFault =
       parsed.value.record.change.kind === "withdraw"
-        ? withdrawalFault(decision.value.membership, this.#view)
+        ? withdrawalFault(role.state.membership, decision.value.membership, this.#view)
         : undefined;
     if (dependencyFault !== undefined)
       return fail(
