@@ -94,10 +94,11 @@ describe("the story of a network", () => {
     const first = writers[0]?.http ?? "";
     const config = await readFile(join(net.host("w0").host.home, "config", "config.toml"), "utf8");
     const [, link = ""] = /\[net\]\nlisten = "([^"]+)"/.exec(config) ?? [];
-    await assert.rejects(
-      must("member", "describe", "w0", "--http", "http://::1:80", ...sign),
-      /--http takes a URL/,
-    );
+    for (const url of ["http://::1:80", `${first}/?x=1`])
+      await assert.rejects(
+        must("member", "describe", "w0", "--http", url, ...sign),
+        /--http takes a URL/,
+      );
     await must("member", "describe", "w0", "--http", first, "--address", link, ...sign);
     await must("epoch", "end", ...sign);
     const isAt = async (epoch: number): Promise<boolean> =>
