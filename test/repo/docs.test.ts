@@ -20,6 +20,8 @@ function sources(directory: string): string[] {
 
 /** Words in capitals that are not error codes. */
 const others = new Set([
+  "EAI_AGAIN",
+  "MDB_BAD_TXN",
   "SOURCE_DATE_EPOCH",
   "SMALTI_HOME",
   "SMALTI_GENESIS",
