@@ -128,9 +128,12 @@ function mutateList(items: Value[], at: number, random: Prng): Value {
       return items.toSpliced(at, 0, item);
     case 2:
       return items.toReversed();
-    case 3:
-      // The longest allowed lists, and one element more.
-      return Array.from({ length: [64, 65, 1024, 1025][random.below(4)] ?? 1 }, () => item);
+    case 3: {
+      // The longest allowed lists, and one element more. Nested ones would take gigabytes, which no link delivers.
+      const length = [64, 65, 1024, 1025][random.below(4)] ?? 1;
+      if (length * encode(item).length > limits.frameBytesMax) return items;
+      return Array.from({ length }, () => item);
+    }
     default:
       return [items];
   }
