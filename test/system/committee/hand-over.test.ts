@@ -43,6 +43,8 @@ const endEpoch = (net: Net): Promise<unknown> =>
 const turns = [...turnsOf("w0", 3), ...turnsOf("r0", 1)];
 /** Each start of a host or command verifies all earlier epochs. */
 const turnsPerNetwork = 20;
+// Each start of the reader takes another follower slot, and slots expire more slowly than it restarts here.
+process.env["SMALTI_MIRROR_PLACES"] = String(2 * turnsPerNetwork + 1);
 
 for (let from = 0; from < turns.length; from += turnsPerNetwork)
   test(`a host killed during an epoch change completes it, and loses no message (from turn ${from})`, async (t) => {
