@@ -92,10 +92,14 @@ test("benchmarks run, and do the work that they measure", async () => {
   for (const [name, rows] of Object.entries(results)) {
     assert.ok(rows.length > 0, name);
     for (const [i, row] of rows.entries()) {
-      // Several columns are differences of two measurements, and may be negative.
+      // These benchmarks subtract two times, which are mere noise in a small run.
+      const least = ["write-check", "protocols"].includes(name) ? -Infinity : 0;
       for (const [column, value] of Object.entries(row))
         if (typeof value === "number")
-          assert.ok(Number.isFinite(value), `${name}[${i}].${column} is ${value}`);
+          assert.ok(
+            Number.isFinite(value) && value >= least,
+            `${name}[${i}].${column} is ${value}`,
+          );
       if ("workHash" in row) assert.match(String(row["workHash"]), /^[0-9a-f]{16}$/, name);
     }
   }
