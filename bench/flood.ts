@@ -118,7 +118,8 @@ async function measure(host: HostProcess, flood: Flood, options: FloodOptions): 
     await once(flooder, "message");
     const startMs = performance.now();
     const times: number[] = [];
-    while (performance.now() < startMs + runMs) {
+    // On a busy machine, a short run can end before the flood's first response.
+    while (performance.now() < startMs + (Atomics.load(counts, 0) > 0 ? runMs : timeoutMs)) {
       await sleep(20);
       times.push(await timeSmallRequest(host));
     }

@@ -15,3 +15,14 @@ export async function until(
     await sleep(50);
   }
 }
+
+/** Polls a counter until it reaches `goal`, however slowly. Throws once it has not grown for `stallMs`. */
+export async function untilReaches(
+  read: () => Promise<number>,
+  goal: number,
+  stallMs: number,
+  what: string,
+): Promise<void> {
+  for (let last = await read(); last < goal; last = await read())
+    await until(async () => (await read()) > last, stallMs, `${what} went from ${last} to ${goal}`);
+}

@@ -43,7 +43,7 @@ export class Load {
   readonly #net: Net;
   readonly #random: Prng;
   readonly #name: string;
-  #isRunning = true;
+  #isStopped = false;
   #loops: Promise<void>[] = [];
 
   constructor(net: Net, options: { readonly seed: number; readonly name?: string }) {
@@ -59,8 +59,13 @@ export class Load {
   }
 
   async stop(): Promise<void> {
-    this.#isRunning = false;
+    this.#isStopped = true;
     await Promise.all(this.#loops);
+  }
+
+  /** A test that fails does not reach `stop`, and its clients would keep the process alive for ever. */
+  get #isRunning(): boolean {
+    return !this.#isStopped && !this.#net.isStopped;
   }
 
   #running(): HostProcess | undefined {
@@ -103,6 +108,7 @@ export class Load {
   async #publish(everyMs: number): Promise<void> {
     for (let sequence = 0; this.#isRunning; sequence++) {
       await sleep(everyMs);
+      if (this.#net.isStopped) return;
       const source = join(this.#net.directory, `publish-${this.#name}-${sequence}`);
       const path = `${this.#name}-${sequence}.txt`;
       const content = `content of ${path}\n`;

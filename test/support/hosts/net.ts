@@ -168,6 +168,7 @@ export class Net {
   readonly testnet: Testnet;
   readonly directory: string;
   readonly hosts: ReadonlyMap<string, HostProcess>;
+  isStopped = false;
 
   constructor(testnet: Testnet, directory: string) {
     this.testnet = testnet;
@@ -231,6 +232,7 @@ export class Net {
   }
 
   async stop(): Promise<void> {
+    this.isStopped = true;
     await Promise.all([...this.hosts.values()].map((host) => host.end("SIGKILL")));
     await rm(this.directory, { recursive: true, force: true });
   }

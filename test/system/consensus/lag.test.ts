@@ -6,6 +6,7 @@ import { appendVia, checkHistory, Load, readOrder, seedOf } from "../../support/
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 import { isLong } from "../../support/scope.ts";
+import { untilReaches } from "../../support/until.ts";
 
 /** Far more rounds than writers keep in memory for a lagging peer. */
 const roundsBehind = isLong ? 1050 : 150;
@@ -16,6 +17,12 @@ async function atHeight(host: HostProcess, height: number): Promise<number> {
   const head = (await response.json()) as { height: number };
   assert.ok(head.height >= height, `${host.host.name} is at ${head.height}, not ${height}`);
   return performance.now();
+}
+
+/** A busy machine slows hosts down severalfold, so only a standstill fails a test. */
+function reaches(host: HostProcess, counter: "round" | "commit", goal: number): Promise<void> {
+  const read = async () => (await host.status())[counter] ?? 0;
+  return untilReaches(read, goal, 60_000, `the ${counter} of ${host.host.name}`);
 }
 
 describe("hosts that lag", () => {
@@ -37,21 +44,18 @@ describe("hosts that lag", () => {
     const clients = new Load(net, { seed, name: "far" });
     load.set("far", clients);
     clients.start({ clients: 4, publishEveryMs: 5000 });
-    await until(
-      async () => ((await net.host("w0").status()).round ?? 0) > begin + roundsBehind,
-      150_000,
-      `${roundsBehind} rounds`,
-    );
+    t.after(() => clients.stop());
+    await reaches(net.host("w0"), "round", begin + roundsBehind + 1);
     const behind = performance.now();
     await late.start();
     const goal = (await net.host("w0").status()).commit;
-    await until(async () => (await late.status()).commit >= goal, 60_000, "w3 has caught up");
+    await reaches(late, "commit", goal);
     t.diagnostic(
       `caught up ${goal} commits in ${Math.round(performance.now() - behind)} ms, under load`,
     );
     await clients.stop();
     const { commit: last } = await net.host("w0").status();
-    await until(async () => (await late.status()).commit >= last, 60_000, "w3 has the last commit");
+    await reaches(late, "commit", last);
     await publishText(net, { tree: "lag", name: "late.txt", text: "late\n", from: late });
     await until(
       () =>
@@ -71,11 +75,7 @@ describe("hosts that lag", () => {
     const begun = performance.now();
     await fresh.start();
     const { commit, messages, stateDigest, height } = await net.host("w0").status();
-    await until(
-      async () => (await fresh.status()).commit >= commit - 4,
-      60_000,
-      "the reader has all commits",
-    );
+    await reaches(fresh, "commit", commit - 4);
     t.diagnostic(`${commit} commits in ${Math.round(performance.now() - begun)} ms`);
     await net.agree(height, 20_000);
     assert.equal((await fresh.status()).stateDigest, stateDigest);
@@ -148,11 +148,7 @@ describe("a network that restarts often and orders little", () => {
     t.diagnostic(`${commit} commits in all runs`);
     const fresh = net.host("r0");
     await fresh.start();
-    await until(
-      async () => (await fresh.status()).commit >= commit - 8,
-      20_000,
-      "the reader has caught up",
-    ).catch((error: unknown) => {
+    await reaches(fresh, "commit", commit - 8).catch((error: unknown) => {
       throw new Error(`${String(error)}\n${fresh.log.slice(-1500)}`);
     });
   });
