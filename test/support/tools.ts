@@ -105,7 +105,8 @@ function install(wanted: readonly string[]): void {
     ["install", "-y", "-qq", "--no-install-recommends", ...wanted],
   ])
     spawnSync("flock", ["/var/lib/dpkg", "apt-get", ...args], {
-      stdio: "inherit",
+      // Standard output is reserved for the results of a benchmark.
+      stdio: ["ignore", process.stderr.fd, "inherit"],
       env: environment,
       timeout: 600_000,
     });
