@@ -1,7 +1,9 @@
 import { execFile } from "node:child_process";
+import { availableParallelism } from "node:os";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { forEachConcurrent } from "../../src/app/shared/async/index.ts";
 import { draws, isLong, isQuick, thrifty, unlessAll } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/failure-loop.js", import.meta.url));
@@ -25,14 +27,9 @@ for (const [scenario, title, isSampled] of [
     test(
       `a host keeps every byte if a file operation fails during ${title}`,
       isSampled ? unlessAll : {},
-      async () => {
-        for (const offset of offsets)
-          await promisify(execFile)(process.execPath, [
-            ...thrifty,
-            main,
-            scenario,
-            String(stride),
-            String(offset),
-          ]);
-      },
+      () =>
+        forEachConcurrent(offsets, availableParallelism(), async (offset) => {
+          const args = [...thrifty, main, scenario, String(stride), String(offset)];
+          await promisify(execFile)(process.execPath, args);
+        }),
     );
