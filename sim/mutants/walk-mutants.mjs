@@ -268,6 +268,6 @@ export const walkMutants = [
     find: "height === this.#deps.heads.servedHeight",
     put: "true",
     says: "an auditor misses content that it never had",
-    story: "collected before they joined",
+    test: "app/accountability/auditor",
   },
 ];

@@ -25,7 +25,7 @@ async function setUp(t: TestContext, bytes: Uint8Array, size: number) {
     const timer = setInterval(() => {
       response.write(bytes.subarray(offset, offset + 10_000));
       offset += 10_000;
-      seen.sent = offset;
+      seen.sent = Math.max(seen.sent, offset);
       if (offset >= size) response.end();
     }, 100);
     response.on("close", () => clearInterval(timer));

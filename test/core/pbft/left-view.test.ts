@@ -14,9 +14,12 @@ test("a writer that left its view alone remembers that after a restart long afte
   const [held, views]: [Parameters<typeof carry>[], Set<number>] = [[], new Set()];
   let [isDelayed, hasLeft, ticket] = [false, false, 0];
   net.carry = (from, to, frame) => {
-    const read = from === 2 ? decodePbftMessage(frame) : undefined;
-    if (read?.ok && read.value.type === "view-change") hasLeft = true;
-    if (read?.ok && read.value.type === "vote" && hasLeft) views.add(read.value.vote.view);
+    const read = decodePbftMessage(frame);
+    const message = read.ok ? read.value : undefined;
+    if (from === 2 && message?.type === "view-change") hasLeft = true;
+    if (from === 2 && message?.type === "vote" && hasLeft) views.add(message.vote.view);
+    // A range would make it log its state. It can also follow by certificates alone.
+    if (to === 2 && message?.type === "range") return;
     if (isDelayed && to === 2) held.push([from, to, frame]);
     else carry(from, to, frame);
   };
@@ -34,6 +37,7 @@ test("a writer that left its view alone remembers that after a restart long afte
   for (const message of held) carry(...message);
   await order(70);
   await net.run(1000);
+  assert.equal(leaver.accepted.length, primary.accepted.length);
 
   leaver.crash("kill");
   await net.run(50);
