@@ -177,10 +177,10 @@ function testsNear(file) {
 }
 
 /** Returns what fails of the walk or test that a bug names, or else of the tests of its module. */
-async function byNear({ file, test, story }) {
+async function byNear({ file, test, title, story }) {
   if (story !== undefined) return byWalk(story);
   for (const path of test === undefined ? testsNear(file) : [`dist/test/${test}.test.js`]) {
-    const red = await redOf([path]);
+    const red = await redOf([path], title);
     if (red === undefined) continue;
     detectors.set(file, [...(detectors.get(file) ?? []), path]);
     return `${nameOf(path)}: ${red}`;
@@ -203,9 +203,13 @@ async function detect(mutant) {
   return near ?? bySeeds(file) ?? byUnitTests(testsNear(file));
 }
 
-/** Returns the first test of `files` that fails, if any. A test that hangs, which a bug may cause, counts as failed. */
-async function redOf(files) {
-  const args = ["--test", "--test-reporter=tap", ...files];
+/**
+ * Returns the first test of `files` that fails, if any; with `title`, only of the tests whose titles match it. A test
+ * that hangs, which a bug may cause, counts as failed. The limit applies to each test: a whole file may take longer.
+ */
+async function redOf(files, title) {
+  const only = title === undefined ? [] : [`--test-name-pattern=${title}`];
+  const args = ["--test", "--test-reporter=tap", ...only, ...files];
   const stdio = ["ignore", "pipe", "ignore"];
   const child = spawn(process.execPath, args, { cwd: work, stdio, detached: true });
   let red;
@@ -218,13 +222,19 @@ async function redOf(files) {
       if (error.code !== "ESRCH") throw error;
     }
   };
+  let passed = 0;
   const timer = setTimeout(
-    () => stop(`hangs: ${files.at(-1)}`),
+    () => stop(`hangs after ${passed} tests`),
     files.length === 1 ? 150_000 : 600_000,
   );
-  for await (const line of createInterface({ input: child.stdout }))
-    if (red === undefined && /^\s*not ok/.test(line))
-      stop(line.replace(/^\s*not ok \d+ - /, "").slice(0, 90));
+  for await (const line of createInterface({ input: child.stdout })) {
+    if (red !== undefined) continue;
+    if (/^\s*not ok/.test(line)) stop(line.replace(/^\s*not ok \d+ - /, "").slice(0, 90));
+    else if (/^\s*ok /.test(line)) {
+      passed++;
+      timer.refresh();
+    }
+  }
   clearTimeout(timer);
   return red;
 }

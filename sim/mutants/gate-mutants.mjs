@@ -190,6 +190,7 @@ export const gateMutants = [
     put: "false",
     says: "a collection removes what an open embargo has yet to release",
     test: "walk/secrets",
+    title: "a collection keeps what an open embargo",
   },
   {
     file: "app/host/retention/live-set.js",
@@ -281,6 +282,7 @@ export const gateMutants = [
     put: "false",
     says: "a source holds a host with a file that was taken down",
     test: "app/content/held-transfers",
+    title: "no longer needed",
   },
   {
     file: "core/pbft/participant.js",
@@ -575,6 +577,7 @@ export const gateMutants = [
     put: "await requestQuorum(writers.slice(0, 1), (writer, signal) =>",
     says: "an approval goes to one writer only",
     test: "walk/secrets",
+    title: "neither a dropped approval",
   },
   {
     file: "app/host/signing/renewals.js",
@@ -589,6 +592,7 @@ export const gateMutants = [
     put: "if (false) {",
     says: "renewals: hosts disagree on a file under a notice",
     test: "walk/secrets",
+    title: "a takedown stops only its own renewal",
   },
   {
     file: "app/host/signing/renewal-schedule.js",
@@ -596,6 +600,7 @@ export const gateMutants = [
     put: "",
     says: "renewals: a lifted notice starts no scan",
     test: "walk/secrets",
+    title: "a takedown stops only its own renewal",
   },
   {
     file: "app/host/publishing/waiting-service.js",
@@ -603,6 +608,7 @@ export const gateMutants = [
     put: "undefined;",
     says: "a writer does not report the notice that keeps it from voting",
     test: "walk/secrets",
+    title: "a release that a notice holds back",
   },
   {
     file: "app/client/publish/embargo.js",
@@ -624,6 +630,7 @@ export const gateMutants = [
     put: ";",
     says: "renewals: a timeout starts no scan",
     test: "walk/secrets",
+    title: "published after its timeout",
   },
   {
     file: "core/mirror/embargo/embargoes.js",
@@ -631,6 +638,7 @@ export const gateMutants = [
     put: "false",
     says: "an earlier attempt to seal a release succeeds after a withdrawal",
     test: "walk/secrets",
+    title: "neither a dropped approval",
   },
   {
     file: "app/host/publishing/approval-service.js",
@@ -708,6 +716,7 @@ export const gateMutants = [
     put: "false",
     says: "key import waits for a key that was dropped",
     test: "walk/secrets",
+    title: "key import says so",
   },
   {
     file: "app/host/signing/signed-updates.js",
@@ -806,6 +815,7 @@ export const gateMutants = [
     put: "false",
     says: "an administrator believes the receipt of another change",
     test: "walk/secrets",
+    title: "the receipt of another one",
   },
   {
     file: "app/client/publish/policy-version.js",
@@ -813,6 +823,7 @@ export const gateMutants = [
     put: "false",
     says: "an administrator takes a revoked key for the new one",
     test: "walk/secrets",
+    title: "does not print a revoked key",
   },
   {
     file: "cli/threshold-keys/threshold-keys.js",
@@ -820,6 +831,7 @@ export const gateMutants = [
     put: "isPatient: false",
     says: "an administrator reads the policy of the quickest writer",
     test: "walk/secrets",
+    title: "a stale writer hides",
   },
   {
     file: "core/mirror/update/policy.js",
@@ -862,6 +874,7 @@ export const gateMutants = [
     put: "nonce = Buffer.alloc(16)",
     says: "an administrator signs an earlier record again",
     test: "walk/secrets",
+    title: "the receipt of an equal one",
   },
   {
     file: "app/host/store/missing-log.js",
@@ -940,6 +953,7 @@ export const gateMutants = [
     put: "true",
     says: "a release that lacks an approval is decrypted",
     test: "walk/secrets",
+    title: "has lost the right",
   },
   {
     file: "app/host/takedown/enforcer.js",

@@ -1,5 +1,6 @@
 // Bugs to plant: one line of the built safety code each. `file` below dist/src, `find` stands there exactly once.
 // `test` names the test file that must notice it, such as "core/mirror/dkg"; without it, seeds and all unit tests are tried.
+// `title`, a pattern, selects the test within a slow file.
 import { broadcastMutants } from "./broadcast-mutants.mjs";
 import { clientMutants } from "./client-mutants.mjs";
 import { durabilityMutants } from "./durability-mutants.mjs";

@@ -216,6 +216,7 @@ export const shareMutants = [
     put: "false",
     says: "check calls a network sound whose release cannot be signed",
     test: "walk/secrets",
+    title: "a release that its rule cannot sign",
   },
   {
     file: "app/host/committee/key-erasure.js",
