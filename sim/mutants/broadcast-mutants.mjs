@@ -263,7 +263,7 @@ export const broadcastMutants = [
     find: "this.#lastBatch = position;",
     put: "",
     says: "stalls: a restart forgets a commit that was cut short",
-    test: "sim/one-cheater",
+    test: "app/store/log-index",
   },
   {
     file: "core/dag/suspended-blocks.js",

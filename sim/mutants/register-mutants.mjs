@@ -216,6 +216,8 @@ export const registerMutants = [
     find: "return offers.every((offer) => offer.isStored || (requested.has(offer) && isPastRecord(offer)));",
     put: "return true;",
     says: "registers: records that one member withholds are skipped",
+    test: "app/registers/register-attacks",
+    title: "an endless inventory",
   },
   {
     file: "app/host/register-server/group-commit.js",

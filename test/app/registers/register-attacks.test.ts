@@ -371,10 +371,11 @@ describe("the hand-over to a new committee while one old member lies", () => {
   test("an endless inventory of the liar does not stop the hand-over", async () => {
     const net = new RegisterServers();
     writeAll(net, ["x", "v"]);
-    let pages = 0;
+    let [pages, laterPages] = [0, 0];
     const store = await handedOver(net, (author, request) => {
       if (author !== 3) return undefined;
       if (request.kind !== "inventory") return encode([]);
+      if (request.after !== "" && ++laterPages > 10) return new Error("enough");
       const client = Buffer.from(signer("mallory").publicKey, "hex");
       const from = `p/0${String(pages++).padStart(9, "0")}`;
       const items = Array.from({ length: limits.registersListedMax }, (_, i) => [
@@ -383,6 +384,7 @@ describe("the hand-over to a new committee while one old member lies", () => {
       return encode([items, `${from}.${1e5 + items.length - 1}`]);
     });
     assert.equal(text(heldAt(store, "x")), "v");
+    assert.equal(laterPages, 0, "no page follows one whose values it withholds");
   });
 
   test("proposals of clients without permission are not taken over", async () => {

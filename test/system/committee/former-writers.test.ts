@@ -110,6 +110,14 @@ describe("a replaced founder that continues from its backup", () => {
     assert.equal((await client.newestHead()).height, height);
   });
 
+  test("has no head for a client that learns of the next epoch while it collects heads", async (t) => {
+    const trust = await newTrust();
+    // The hops arrive after the head, and before the client would wait for them.
+    t.mock.method(trust, "settle", () => trust.advance(current.http).then(() => false));
+    const client = new MirrorClient({ trust, servers: [former.http] });
+    await assert.rejects(client.newestHead(), /belongs to epoch 0, not to epoch 1/);
+  });
+
   test("proves no height of its own to a client that meets the current committee, then or later", async () => {
     const state = at("pinned");
     const client = new MirrorClient({
