@@ -781,6 +781,7 @@ export const mutants = [
     find: 'raw.once("close", onClose);',
     put: "",
     says: "a client that left is waited for",
+    test: "app/gateway/stream-response",
   },
   {
     file: "app/client/import-run/import-journal.js",
