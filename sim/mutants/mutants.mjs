@@ -2029,6 +2029,7 @@ export const mutants = [
     find: "smallOrderKeys.has(toHex(signature.subarray(0, 32)))",
     put: "false",
     says: "hosts on Node 20 accept an R of small order",
+    test: "io/signatures/signatures",
   },
   {
     file: "app/host/content/content-swarm.js",
