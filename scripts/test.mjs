@@ -275,11 +275,17 @@ const long = [
   // Smaller tests, simulated seeds or the random walk cover the same rules.
   /\/(attack-matrix|consensus|damage|failover|hand-over|independent|lag|odd-trees|opinion|repute|situations|walk)\.test\.js$/,
   /\/(copies|directory-model|failpoints|gc|lost-state|state-transfer)\.test\.js$/,
+  // They are slow, and unit tests or the random walk exercise the same features.
+  /\/(builders|delta|durability|embargo|epochs|import|import-add|joint-key|light|receipts)\.test\.js$/,
+  /\/(log-witnesses|registers|relay|serve|staged|takedown|waiting-period|wiped)\.test\.js$/,
+  /\/(export-refounding|local-erasure|publishing-load|skipped-heights|three-writers)\.test\.js$/,
   // They are slow, and test experimental or rarely changed parts.
   /\/(bench|console|genesis-agree|refound-together|s3|split)\.test\.js$/,
   /\/(archive|deb|incremental|manage|neighbours|refounding|returning-registers)\.test\.js$/,
+  /\/(bwlimit|reading-bundle|web-root)\.test\.js$/,
   // They are slow, and test diagnoses and the manual.
   /\/(health|mistakes|next-steps|one-to-four|operator-guides|why)\.test\.js$/,
+  /\/(alerts|guides|repository-guide)\.test\.js$/,
 ];
 const inScope = (file) => what === "long" || !long.some((one) => one.test(file));
 /** Tests that kill hosts, fill or damage their disks, or depend on timing. They do not run among many others. */

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { whenAll } from "../support/scope.ts";
+import { whenLong } from "../support/scope.ts";
 
 /**
  * Coverage marks: a comment `pitfall N` marks the code that avoids a pitfall. The test that `docs/internals/pitfalls.md`
@@ -76,7 +76,7 @@ function marked(text: string, n: string): number[] {
 
 describe("the test of each pitfall runs the code that avoids it", {
   concurrency: 2,
-  ...whenAll,
+  ...whenLong,
 }, () => {
   assert.ok(rows.length > 20);
   for (const row of rows)
