@@ -1,4 +1,4 @@
-// Runs tests, and prints a one-line summary: `quick` (npm test), `all` (what it left out), `long` (everything, with all
+// Runs tests, and prints a one-line summary: `quick` (npm test), `all` (the rest of CI), `long` (everything, with all
 // cases), or `check` (types, lint, edges and most unit tests).
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -26,6 +26,7 @@ const isQuick = what === "quick" || what === "check";
 const fileLimitMs = (what === "long" ? 120 : 20) * 60_000;
 const totals = { pass: 0, fail: 0 };
 const missing = new Set();
+const started = new Set();
 /** The failures, for the summary: the output of a long run may be truncated. */
 const failures = [];
 /** File → its duration and those of its tests, in the scope of this run. */
@@ -236,6 +237,7 @@ async function sideBySide(first, ...others) {
 async function suiteTo(print, [title, files, options = {}]) {
   if (files.length === 0) return;
   print(`\n── ${title}\n`);
+  for (const file of files) started.add(file);
   // One more than processors, since most tests also wait.
   const most = Math.min(8, availableParallelism() + 1);
   const how = {
@@ -276,7 +278,7 @@ const long = [
   /\/(attack-matrix|consensus|damage|failover|hand-over|independent|lag|odd-trees|opinion|repute|situations|walk)\.test\.js$/,
   /\/(copies|directory-model|failpoints|gc|lost-state|state-transfer)\.test\.js$/,
   // They are slow, and unit tests or the random walk exercise the same features.
-  /\/(builders|delta|durability|embargo|epochs|import|import-add|joint-key|light|receipts)\.test\.js$/,
+  /\/(builders|delta|durability|embargo|epochs|import|joint-key|light|receipts)\.test\.js$/,
   /\/(log-witnesses|registers|relay|serve|staged|takedown|waiting-period|wiped)\.test\.js$/,
   /\/(export-refounding|local-erasure|publishing-load|skipped-heights|three-writers)\.test\.js$/,
   // They are slow, and test experimental or rarely changed parts.
@@ -300,6 +302,7 @@ const manyProcesses = { more: { NODE_COMPILE_CACHE: join(work, "compiled") } };
 
 const small = unitFolders.flatMap((name) => testFiles(join("test", name)));
 const simulated = testFiles("test/sim");
+const story = testFiles("test/story");
 const walks = "dist/test/walk/walk.test.js";
 const failureLoop = "dist/test/walk/failure-loop.test.js";
 const isSlow = (file) =>
@@ -389,7 +392,7 @@ if (what === "all") {
   // Many of these mostly wait, so all their processes start at once.
   await suite(
     `${units}, one story over real processes, and real, unmodified clients`,
-    [...impure, ...testFiles("test/story"), "dist/test/clients/clients.test.js"],
+    [...impure, ...story, "dist/test/clients/clients.test.js"],
     { concurrency: 4 * availableParallelism(), ...manyProcesses },
   );
 else await suite(units, included(small));
@@ -422,16 +425,22 @@ if (!isQuick) {
     ...versions,
   );
   if (what === "long") {
+    await suite("one story over real processes", story);
     await suite(...packaged);
     await suite("every failure of a file operation", [failureLoop], { limitMs: 3 * fileLimitMs });
   }
 }
 await computed();
+if (what === "long")
+  for (const file of testFiles("test").filter((one) => !started.has(one))) {
+    totals.fail++;
+    failures.push({ name: file, reason: "It did not run. Add it to a suite in scripts/test.mjs." });
+  }
 saveDurations(what, durations);
 rmSync(work, { recursive: true, force: true });
 if (what === "quick")
   console.log(
-    `\nProperties drew 30 of 100 cases. npm run check adds types and lint. npm run test:all runs all the rest, as root on Debian.${
+    `\nProperties drew 30 of 100 cases. npm run check adds types and lint. npm run test:all runs the rest of CI, as root on Debian.${
       missing.size === 0
         ? ""
         : `\nNot tested, since it is not installed: ${[...missing].sort().join(", ")}.`
