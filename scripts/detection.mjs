@@ -23,6 +23,7 @@ async function firstFailure({ args, failureIn }, cwd, limitMs) {
       if (error.code !== "ESRCH") throw error;
     }
   };
+  process.prependListener("exit", stop);
   const timer = setTimeout(() => stop(`hangs for ${Math.round(limitMs / 1000)} s`), limitMs);
   for await (const line of createInterface({ input: child.stdout })) {
     const found = failure ?? failureIn(line);
@@ -30,6 +31,7 @@ async function firstFailure({ args, failureIn }, cwd, limitMs) {
   }
   const [status, signal] = await closed;
   clearTimeout(timer);
+  process.off("exit", stop);
   return failure ?? (status === 0 ? undefined : `ends with ${signal ?? `status ${status}`}`);
 }
 

@@ -32,6 +32,12 @@ const { values } = parseArgs({
     by: { type: "string", default: "all" },
   },
 });
+if (!["all", "seeds", "near", "walk"].includes(values.by))
+  throw new Error("--by takes seeds, near or walk");
+for (const name of ["seeds", "from"])
+  if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} takes a positive integer`);
+// The default action would skip the exit handlers, which clean up.
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 const wanted = values.only.split(",");
 const chosen = mutants
   .slice(Number(values.from) - 1)
@@ -126,6 +132,8 @@ function walksFor(story) {
 const testFile = (path, title) => ({
   name: nameOf(path),
   args: [
+    // Property tests must draw the same cases with and without the bug.
+    "--import=./dist/test/support/same-seeds.js",
     "--test",
     "--test-reporter=tap",
     ...(title === undefined ? [] : [`--test-name-pattern=${title}`]),

@@ -139,6 +139,11 @@ function together(files, scope) {
       lines.push(
         'after(() => { if (Date.now.mock || performance.now.mock) throw new Error("a clock stays mocked"); });\n',
       );
+      // A call of `process.exit(0)` would skip the remaining tests, and pass.
+      lines.unshift(
+        'let isEarly = true; process.on("beforeExit", () => { isEarly = false; });\n',
+        'process.on("exit", () => { if (isEarly) process.exitCode = 1; });\n',
+      );
       writeFileSync(path, lines.join(""));
       return path;
     });
@@ -197,8 +202,19 @@ async function run(
     },
   });
   if (isLast) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL);
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", print);
+  // On newer versions of Node, --test-timeout ends a test but not its process.
+  const watchdog = setTimeout(() => child.kill(), limitMs * 1.1);
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding("utf8").on("data", (text) => {
+      watchdog.refresh();
+      print(text);
+    });
   const [status] = await once(child, "close");
+  clearTimeout(watchdog);
+  if (child.killed) {
+    const reason = `No test reported for ${limitMs / 1000} s. The output above ends at the file that hangs.`;
+    return { pass: 0, fail: 1, failures: [{ name: "a suite that hangs", reason }] };
+  }
   const tookS = Math.round((performance.now() - startedMs) / 1000);
   const { totals, skipped, files: ran, failures } = JSON.parse(readFileSync(summary, "utf8"));
   for (const [, tools] of skipped.map((reason) => /^needs (.+)/.exec(reason)).filter(Boolean))
