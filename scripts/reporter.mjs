@@ -9,7 +9,8 @@ function add({ totals, skipped, files, failures }, isGood, { file, name, nesting
   files[file] ??= { ms: 0, tests: [] };
   const ms = Math.round(details.duration_ms);
   if (nesting === 0) files[file].ms += ms;
-  if (skip !== undefined) skipped.push(String(skip));
+  // A test can fail after it has called `skip`.
+  if (isGood && skip !== undefined) skipped.push(String(skip));
   else if (details.type !== "suite") {
     totals[isGood ? "pass" : "fail"]++;
     files[file].tests.push([name, ms]);
