@@ -5,27 +5,27 @@
 // --list only checks that every bug can be planted.
 import { execFileSync, spawnSync } from "node:child_process";
 import {
+  chmodSync,
   cpSync,
   existsSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
-  rmSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { past } from "../dist/test/walk/past.js";
 import { mutants } from "../sim/mutants/mutants.mjs";
 import { detector } from "./detection.mjs";
 import { expectedS, nameOf } from "./durations.mjs";
+import { temporaryDirectory } from "./temporary.mjs";
 
 const { values } = parseArgs({
   options: {
-    only: { type: "string", default: "" },
+    only: { type: "string" },
     seeds: { type: "string", default: "40" },
     from: { type: "string", default: "1" },
     list: { type: "boolean", default: false },
@@ -36,13 +36,19 @@ if (!["all", "seeds", "near", "walk"].includes(values.by))
   throw new Error("--by takes seeds, near or walk");
 for (const name of ["seeds", "from"])
   if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} takes a positive integer`);
-// The default action would skip the exit handlers, which clean up.
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
-const wanted = values.only.split(",");
+const wanted = values.only?.split(",");
+for (const text of wanted ?? [])
+  if (text === "" || !mutants.some(({ says }) => says.includes(text)))
+    throw new Error(`--only: "${text}" names no bug of sim/mutants`);
 const chosen = mutants
   .slice(Number(values.from) - 1)
-  .filter(({ says }) => wanted.some((text) => says.includes(text)));
+  .filter(({ says }) => wanted?.some((text) => says.includes(text)) ?? true);
 if (chosen.length === 0) throw new Error("--only and --from select no bug of sim/mutants");
+// A check must draw the same cases with and without the bug.
+if (process.env.SMALTI_SEED === "random") {
+  process.env.SMALTI_SEED = String(Date.now() % 2 ** 31);
+  console.log(`SMALTI_SEED=${process.env.SMALTI_SEED}`);
+}
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const seedRunner = `
@@ -55,22 +61,26 @@ const seedRunner = `
 
 /** Copies everything except the installed packages: tests may read any file of the repository. */
 function copyOfBuild() {
-  const copy = mkdtempSync(join(tmpdir(), "smalti-mutants-"));
-  process.on("exit", () => rmSync(copy, { recursive: true, force: true }));
+  const copy = temporaryDirectory("smalti-mutants-");
   for (const name of readdirSync(root))
     if (name !== "node_modules" && name !== ".git")
       cpSync(join(root, name), join(copy, name), { recursive: true });
   symlinkSync(join(root, "node_modules"), join(copy, "node_modules"));
   writeFileSync(join(copy, "seeds.mjs"), seedRunner);
+  bundle(copy);
   return copy;
 }
 
 const work = copyOfBuild();
 const failureOf = detector({ clean: copyOfBuild(), planted: work });
+// A test that is killed cannot remove its own files. The name is short, since it is part of the paths of sockets.
+process.env.TMPDIR = temporaryDirectory("m");
+// Some tests run programs as another user.
+chmodSync(process.env.TMPDIR, 0o1777);
 
 /** Commands and hosts run from the bundle. */
-function bundle() {
-  execFileSync(process.execPath, ["scripts/bundle.mjs"], { cwd: work });
+function bundle(cwd) {
+  execFileSync(process.execPath, ["scripts/bundle.mjs"], { cwd });
 }
 
 function plant({ file, find, put }) {
@@ -142,13 +152,13 @@ const testFile = (path, title) => ({
   failureIn: (line) => /^\s*not ok \d+ - (.*)/.exec(line)?.[1],
 });
 
-/** Lists the built tests below a folder of `test`. */
+/** Lists the built tests below a folder of `test` by their sources: an older build may have left others in dist. */
 function testsIn(folder) {
-  const directory = join("dist/test", folder);
+  const directory = join("test", folder);
   if (!existsSync(join(work, directory))) return [];
   return readdirSync(join(work, directory), { recursive: true })
-    .filter((name) => name.endsWith(".test.js"))
-    .map((name) => join(directory, name));
+    .filter((name) => name.endsWith(".test.ts"))
+    .map((name) => join("dist", directory, name.replace(/\.ts$/, ".js")));
 }
 
 /** The folders of `test` for modules that have none of their own name. */
@@ -193,7 +203,11 @@ function testsNear(file) {
 function checksFor({ file, test, title, story }) {
   if (values.by === "seeds") return [seedsFor(file)];
   if (values.by === "walk" || story !== undefined) return walksFor(story);
-  if (test !== undefined) return [testFile(`dist/test/${test}.test.js`, title)];
+  if (test !== undefined) {
+    if (!existsSync(join(work, `test/${test}.test.ts`)))
+      throw new Error(`test/${test}.test.ts is missing`);
+    return [testFile(`dist/test/${test}.test.js`, title)];
+  }
   const near = testsNear(file);
   const checks = near.map((path) => testFile(path, title));
   if (values.by === "near") return checks;
@@ -202,35 +216,55 @@ function checksFor({ file, test, title, story }) {
   return [...checks, seedsFor(file), ...others];
 }
 
+/** Returns the edits that disable other checks which would mask a bug. `also` has three strings for each. */
+function companionsOf({ also = [] }) {
+  const edits = [];
+  for (let i = 0; i < also.length; i += 3)
+    edits.push({ file: also[i], find: also[i + 1], put: also[i + 2] });
+  return edits;
+}
+
+/** Returns how a check fails while the edits are planted, if it does. */
+async function failureWith(edits, check, { isBundled }) {
+  const undos = edits.map(plant);
+  if (isBundled) bundle(work);
+  const failure = await failureOf(check);
+  for (const undo of undos.reverse()) undo();
+  if (isBundled) bundle(work);
+  return failure;
+}
+
 /** Returns what detects a planted bug, if anything. */
 async function detect(mutant) {
+  const companions = companionsOf(mutant);
   for (const check of checksFor(mutant)) {
-    const failure = await failureOf(check);
+    const failure = await failureWith([mutant, ...companions], check, mutant);
     if (failure === undefined) continue;
+    // The failure must come from the bug itself.
+    if (companions.length > 0 && (await failureWith(companions, check, mutant))) continue;
     detectors.set(mutant.file, [...(detectors.get(mutant.file) ?? []), check.name]);
     return `${check.name}: ${failure}`;
   }
   return undefined;
 }
 
+if (values.list) {
+  for (const mutant of chosen) {
+    for (const undo of [mutant, ...companionsOf(mutant)].map(plant).reverse()) undo();
+    checksFor(mutant);
+    // Lets a signal handler run.
+    await setImmediate();
+  }
+  console.log(`${chosen.length} bugs can be planted`);
+  process.exit(0);
+}
+
 const rows = [];
-for (const [i, mutant] of chosen.entries()) {
-  const undos = [plant(mutant)];
-  // Further edits, three strings each (file, text, replacement), for other checks that would mask the bug.
-  const also = [...(mutant.also ?? [])];
-  while (also.length > 0) {
-    const [file, find, put] = also.splice(0, 3);
-    undos.push(plant({ file, find, put }));
-  }
-  if (mutant.story !== undefined) storyArguments(mutant.story);
-  if (!values.list) {
-    if (mutant.isBundled) bundle();
-    const verdict = (await detect(mutant)) ?? "SURVIVES";
-    rows.push({ says: mutant.says, file: mutant.file, verdict });
-    console.log(`${i + 1}/${chosen.length} ${mutant.says}: ${verdict.slice(0, 140)}`);
-  }
-  for (const undo of undos.reverse()) undo();
-  if (mutant.isBundled && !values.list) bundle();
+for (const mutant of chosen) {
+  const verdict = (await detect(mutant)) ?? "SURVIVES";
+  rows.push({ says: mutant.says, file: mutant.file, verdict });
+  const place = `${mutants.indexOf(mutant) + 1}/${mutants.length}`;
+  console.log(`${place} ${mutant.says}: ${verdict.slice(0, 140)}`);
 }
 const alive = rows.filter(({ verdict }) => verdict === "SURVIVES");
 console.log(

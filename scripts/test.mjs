@@ -7,22 +7,24 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
-  rmSync,
   statSync,
   writeFileSync,
 } from "node:fs";
-import { availableParallelism, constants, setPriority, tmpdir } from "node:os";
+import { availableParallelism, constants, setPriority } from "node:os";
 import { basename, delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expectedS, nameOf, saveDurations } from "./durations.mjs";
+import { temporaryDirectory } from "./temporary.mjs";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const bin = (name) => join(root, "node_modules", ".bin", name);
-const work = mkdtempSync(join(tmpdir(), "smalti-test-"));
+const work = temporaryDirectory("smalti-test-");
 const what = process.argv[2] ?? "quick";
+if (!["quick", "check", "all", "long"].includes(what))
+  throw new Error("scripts/test.mjs takes quick, check, all or long");
 const isQuick = what === "quick" || what === "check";
-/** Time limit of a test file, ample for a busy machine. A file that hangs is killed, and fails. */
+/** Time limit of a test process, which may run several files. It is ample for a busy machine. */
 const fileLimitMs = (what === "long" ? 120 : 20) * 60_000;
 const totals = { pass: 0, fail: 0 };
 const missing = new Set();
@@ -160,6 +162,24 @@ function flagsOf(program) {
     : [];
 }
 
+/** Prints the output of `node --test`, and returns its exit status. Kills it if it hangs, or if this process exits. */
+async function supervise(child, print, limitMs) {
+  const stop = () => child.kill();
+  process.prependListener("exit", stop);
+  // On newer versions of Node, --test-timeout ends a test but not its process.
+  const watchdog = setTimeout(stop, limitMs * 1.1);
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding("utf8").on("data", (text) => {
+      // Only a result is progress: a test that hangs may still print.
+      if (/[✔✖﹣]/.test(text)) watchdog.refresh();
+      print(text);
+    });
+  const [status] = await once(child, "close");
+  clearTimeout(watchdog);
+  process.off("exit", stop);
+  return status;
+}
+
 let runs = 0;
 
 /**
@@ -202,17 +222,9 @@ async function run(
     },
   });
   if (isLast) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL);
-  // On newer versions of Node, --test-timeout ends a test but not its process.
-  const watchdog = setTimeout(() => child.kill(), limitMs * 1.1);
-  for (const stream of [child.stdout, child.stderr])
-    stream.setEncoding("utf8").on("data", (text) => {
-      watchdog.refresh();
-      print(text);
-    });
-  const [status] = await once(child, "close");
-  clearTimeout(watchdog);
+  const status = await supervise(child, print, limitMs);
   if (child.killed) {
-    const reason = `No test reported for ${limitMs / 1000} s. The output above ends at the file that hangs.`;
+    const reason = `No test reported for ${limitMs / 1000} s. The output above shows which tests have finished.`;
     return { pass: 0, fail: 1, failures: [{ name: "a suite that hangs", reason }] };
   }
   const tookS = Math.round((performance.now() - startedMs) / 1000);
@@ -226,7 +238,7 @@ async function run(
   print(`${tookS} s. Longest files, in seconds: ${times.slice(0, 10).join(", ")}\n`);
   return {
     pass: totals.pass,
-    fail: Math.max(totals.fail, status === 0 ? 0 : 1),
+    fail: Math.max(totals.fail, status === 0 && failures.length === 0 ? 0 : 1),
     failures,
   };
 }
@@ -453,7 +465,6 @@ if (what === "long")
     failures.push({ name: file, reason: "It did not run. Add it to a suite in scripts/test.mjs." });
   }
 saveDurations(what, durations);
-rmSync(work, { recursive: true, force: true });
 if (what === "quick")
   console.log(
     `\nProperties drew 30 of 100 cases. npm run check adds types and lint. npm run test:all runs the rest of CI, as root on Debian.${
