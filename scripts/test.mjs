@@ -21,8 +21,8 @@ const root = fileURLToPath(new URL("..", import.meta.url));
 const bin = (name) => join(root, "node_modules", ".bin", name);
 const work = temporaryDirectory("smalti-test-");
 const what = process.argv[2] ?? "quick";
-if (!["quick", "check", "all", "long"].includes(what))
-  throw new Error("scripts/test.mjs takes quick, check, all or long");
+if (!["quick", "check", "all", "long"].includes(what) || process.argv.length > 3)
+  throw new Error("scripts/test.mjs takes one argument: quick, check, all or long");
 const isQuick = what === "quick" || what === "check";
 /** Time limit of a test process, which may run several files. It is ample for a busy machine. */
 const fileLimitMs = (what === "long" ? 120 : 20) * 60_000;
@@ -87,6 +87,8 @@ function nodeOf(version) {
   spawnSync("npm", ["install", "--prefix", into, ...quiet, `node@npm:${name}`], {
     stdio: "inherit",
   });
+  if (!existsSync(program))
+    throw new Error(`Node ${version} could not be installed; see npm's output above`);
   return program;
 }
 
@@ -171,13 +173,21 @@ async function supervise(child, print, limitMs) {
   for (const stream of [child.stdout, child.stderr])
     stream.setEncoding("utf8").on("data", (text) => {
       // Only a result is progress: a test that hangs may still print.
-      if (/[✔✖﹣]/.test(text)) watchdog.refresh();
+      if (/[✔✖﹣] .*\([\d.]+ms\)/.test(text)) watchdog.refresh();
       print(text);
     });
   const [status] = await once(child, "close");
   clearTimeout(watchdog);
   process.off("exit", stop);
   return status;
+}
+
+/** Records the tools that a suite lacked, and the durations of its files. */
+function remember({ skipped, ran }, scope) {
+  for (const [, tools] of skipped.map((reason) => /^needs (.+)/.exec(reason)).filter(Boolean))
+    for (const tool of tools.split(", ")) missing.add(tool);
+  if (scope === env.SMALTI_TESTS)
+    for (const [file, took] of Object.entries(ran)) durations[nameOf(file)] = took;
 }
 
 let runs = 0;
@@ -229,10 +239,13 @@ async function run(
   }
   const tookS = Math.round((performance.now() - startedMs) / 1000);
   const { totals, skipped, files: ran, failures } = JSON.parse(readFileSync(summary, "utf8"));
-  for (const [, tools] of skipped.map((reason) => /^needs (.+)/.exec(reason)).filter(Boolean))
-    for (const tool of tools.split(", ")) missing.add(tool);
-  if (scope === env.SMALTI_TESTS)
-    for (const [file, took] of Object.entries(ran)) durations[nameOf(file)] = took;
+  // Newer versions of Node read paths as globs, and pass if none matches.
+  if (Object.keys(ran).length === 0)
+    failures.push({
+      name: "an empty suite",
+      reason: `No test ran. Check that TMPDIR contains no glob character.`,
+    });
+  remember({ skipped, ran }, scope);
   const longest = Object.entries(ran).sort(([, a], [, b]) => b.ms - a.ms);
   const times = longest.map(([file, { ms }]) => `${basename(file)} ${(ms / 1000).toFixed(0)}`);
   print(`${tookS} s. Longest files, in seconds: ${times.slice(0, 10).join(", ")}\n`);
