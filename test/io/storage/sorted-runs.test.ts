@@ -9,6 +9,7 @@ import { type LmdbStateStore, openStateStore } from "../../../src/io/storage/ind
 import { commitEntries } from "../../../src/io/storage/state-commit.ts";
 import { StateDatabase } from "../../../src/io/storage/state-database.ts";
 import { StoredEntries } from "../../../src/io/storage/stored-entries.ts";
+import { seedOf } from "../../support/seed.ts";
 
 const layout = {
   directEntriesMax: 40,
@@ -64,7 +65,7 @@ describe("a state store with sorted runs", () => {
   };
 
   test("behaves like a map through merges, snapshots and reopenings", async () => {
-    const random = new Prng(Number(process.env["SMALTI_SEED"] ?? 1));
+    const random = new Prng(seedOf("sorted runs"));
     const model = new Map<string, string>();
     const anyKey = (): string =>
       `${"bcp".charAt(random.below(3))}/${hex(random.below(150))}/${"1é3".charAt(random.below(3))}`;

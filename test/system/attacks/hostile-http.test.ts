@@ -14,11 +14,11 @@ import { segmentOf, segmentValue } from "../../../src/core/consensus/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { type Change, type ChangeList, signPolicy } from "../../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
-import { seedOf } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { HttpFuzzer } from "../../support/http/http-fuzz.ts";
 import { type Answer, type Exchange, fetchRaw, rssMiB, talk } from "../../support/http/raw-http.ts";
 import { type Publisher, publisherOf } from "../../support/mirror/publisher.ts";
+import { seedOf } from "../../support/seed.ts";
 
 const binary = { "content-type": "application/octet-stream" };
 const stream = { "content-type": "application/vnd.smalti.stream" };

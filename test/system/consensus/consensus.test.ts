@@ -2,9 +2,10 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { noEvidence } from "../../support/consensus/signed-blocks.ts";
-import { checkHistory, Load, seedOf } from "../../support/hosts/load.ts";
+import { checkHistory, Load } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { isLong } from "../../support/scope.ts";
+import { seedOf } from "../../support/seed.ts";
 
 /** Name of the primary in the newest view that a running writer reports. One that has just restarted lags behind. */
 async function primaryOf(net: Net): Promise<string> {

@@ -2,10 +2,11 @@ import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { appendVia, checkHistory, Load, readOrder, seedOf } from "../../support/hosts/load.ts";
+import { appendVia, checkHistory, Load, readOrder } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 import { isLong } from "../../support/scope.ts";
+import { seedOf } from "../../support/seed.ts";
 import { untilReaches } from "../../support/until.ts";
 
 /** Far more rounds than writers keep in memory for a lagging peer. */

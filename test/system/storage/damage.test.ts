@@ -10,10 +10,11 @@ import {
   noEvidence,
   signedBlocks,
 } from "../../support/consensus/signed-blocks.ts";
-import { appendVia, checkHistory, Load, readOrder, seedOf } from "../../support/hosts/load.ts";
+import { appendVia, checkHistory, Load, readOrder } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 import { isLong } from "../../support/scope.ts";
+import { seedOf } from "../../support/seed.ts";
 
 const large = Buffer.alloc(600_000, "large content ");
 const small = Buffer.from("small content\n");

@@ -10,9 +10,10 @@ import { appendMessages } from "../../../src/app/client/broadcast/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { DiskReserve, openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { noEvidence, signedBlocks } from "../../support/consensus/signed-blocks.ts";
-import { appendVia, checkHistory, Load, seedOf } from "../../support/hosts/load.ts";
+import { appendVia, checkHistory, Load } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
+import { seedOf } from "../../support/seed.ts";
 import { inPieces } from "../../support/storage/blob-rules.ts";
 import { PlainBucket } from "../../support/storage/plain-bucket.ts";
 

@@ -3,9 +3,10 @@ import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Prng } from "../../../src/core/base/index.ts";
 import { noEvidence, signedBlocks } from "../../support/consensus/signed-blocks.ts";
-import { checkHistory, Load, seedOf } from "../../support/hosts/load.ts";
+import { checkHistory, Load } from "../../support/hosts/load.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { isLong } from "../../support/scope.ts";
+import { seedOf } from "../../support/seed.ts";
 
 const seconds = Number(process.env["SMALTI_KILL_SECONDS"] ?? (isLong ? 20 : 5));
 

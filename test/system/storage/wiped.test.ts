@@ -12,9 +12,10 @@ import {
   noEvidence,
   signedBlocks,
 } from "../../support/consensus/signed-blocks.ts";
-import { appendVia, checkHistory, Load, seedOf } from "../../support/hosts/load.ts";
+import { appendVia, checkHistory, Load } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, smalti, startNet, until } from "../../support/hosts/net.ts";
 import { isLong } from "../../support/scope.ts";
+import { seedOf } from "../../support/seed.ts";
 
 const dataOf = ({ host }: HostProcess, name = ""): string => join(host.home, "data", name);
 

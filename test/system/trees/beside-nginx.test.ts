@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Prng } from "../../../src/core/base/index.ts";
 import { LightProcess } from "../../support/hosts/light.ts";
-import { seedOf } from "../../support/hosts/load.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import {
   type DrawnRequest,
@@ -18,6 +17,7 @@ import {
 } from "../../support/http/http-requests.ts";
 import { type Nginx, startNginx } from "../../support/http/nginx.ts";
 import { publisherOf } from "../../support/mirror/publisher.ts";
+import { seedOf } from "../../support/seed.ts";
 import { needTools } from "../../support/tools.ts";
 
 const files: Readonly<Record<string, Buffer>> = {

@@ -7,7 +7,6 @@ import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { planPublish, publishChanges } from "../../../src/app/client/publish/index.ts";
 import { limits, Prng } from "../../../src/core/base/index.ts";
 import { LightProcess } from "../../support/hosts/light.ts";
-import { seedOf } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 import { HostileServer } from "../../support/http/hostile-server.ts";
@@ -15,6 +14,7 @@ import { fetchRaw, talk } from "../../support/http/raw-http.ts";
 import { publisherOf } from "../../support/mirror/publisher.ts";
 import { type OddTree, OddTrees, readTree, writeTree } from "../../support/odd-tree.ts";
 import { isLong } from "../../support/scope.ts";
+import { seedOf } from "../../support/seed.ts";
 
 describe("unusual trees and requests", () => {
   let net: Net;
