@@ -16,6 +16,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expectedS, nameOf, saveDurations } from "./durations.mjs";
 import { temporaryDirectory } from "./temporary.mjs";
+import { programFor } from "./test-program.mjs";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const bin = (name) => join(root, "node_modules", ".bin", name);
@@ -72,6 +73,8 @@ const env = {
   // Slows rounds down. At full speed they keep all cores busy even under little load, and disturb other tests.
   ...(what === "long" ? {} : { SMALTI_CONSENSUS_MIN_ROUND_MS: "40" }),
   ...process.env,
+  // Tests compare the output of the programs that they start.
+  FORCE_COLOR: undefined,
   SMALTI_TESTS: isQuick ? "quick" : what,
 };
 /** Quick tests download nothing, and extra root certificates triple the time that Node 20 takes to start. */
@@ -116,6 +119,8 @@ const isPure = isIn(unitFolders.slice(0, 2));
 const alone = /\/(s3-bucket|free-ports|blob-store)\.test\.js$/;
 const filesPerProcess = (scope) => (scope === "quick" ? 50 : 16);
 
+const endMarkOf = (path) => `${path}.ended`;
+
 /**
  * Unit tests share processes, since loading the modules takes longer than most of them: a few for the
  * core, which is pure, and a few for the other files. Tests with real processes need one of their own. Node runs files
@@ -135,20 +140,8 @@ function together(files, scope) {
     .sort((a, b) => totalS(b, scope) - totalS(a, scope))
     .map((list, i) => {
       const path = join(directory, `${String(i).padStart(3, "0")}-${basename(list[0])}.mjs`);
-      const lines = list.map((file) => `await import(${JSON.stringify(join(root, file))});\n`);
-      // A process can hang forever if its last test ends while V8 still compiles some of it (nodejs/node#54918).
-      lines.push('import { after } from "node:test";\n');
-      lines.push("after(() => new Promise((done) => setTimeout(done, 300)));\n");
-      // A mocked clock that outlasts its test can hang the later files of the process.
-      lines.push(
-        'after(() => { if (Date.now.mock || performance.now.mock) throw new Error("a clock stays mocked"); });\n',
-      );
-      // A call of `process.exit(0)` would skip the remaining tests, and pass.
-      lines.unshift(
-        'let isEarly = true; process.on("beforeExit", () => { isEarly = false; });\n',
-        'process.on("exit", () => { if (isEarly) process.exitCode = 1; });\n',
-      );
-      writeFileSync(path, lines.join(""));
+      const paths = list.map((file) => join(root, file));
+      writeFileSync(path, programFor(paths, endMarkOf(path)));
       return path;
     });
 }
@@ -173,7 +166,7 @@ async function supervise(child, print, limitMs) {
   for (const stream of [child.stdout, child.stderr])
     stream.setEncoding("utf8").on("data", (text) => {
       // Only a result is progress: a test that hangs may still print.
-      if (/[✔✖﹣] .*\([\d.]+ms\)/.test(text)) watchdog.refresh();
+      if (/[✔✖﹣] .*\([\d.]+ms\)/s.test(text)) watchdog.refresh();
       print(text);
     });
   const [status] = await once(child, "close");
@@ -182,12 +175,26 @@ async function supervise(child, print, limitMs) {
   return status;
 }
 
+/** Reads what the reporter wrote, and adds a failure for each process that has not run to its end. */
+function resultOf(summary, programs) {
+  const { files, failures, ...counts } = existsSync(summary)
+    ? JSON.parse(readFileSync(summary, "utf8"))
+    : { totals: { pass: 0, fail: 0 }, skipped: [], files: {}, failures: [] };
+  for (const path of programs.filter((one) => !existsSync(endMarkOf(one))))
+    failures.push({
+      name: basename(path),
+      reason:
+        "The process exited early, left a hook or an await unsettled, or never started (a glob character in TMPDIR?).",
+    });
+  const ran = Object.entries(files).filter(([file]) => !file.endsWith(".test.js.mjs"));
+  return { ...counts, ran, failures };
+}
+
 /** Records the tools that a suite lacked, and the durations of its files. */
 function remember({ skipped, ran }, scope) {
   for (const [, tools] of skipped.map((reason) => /^needs (.+)/.exec(reason)).filter(Boolean))
     for (const tool of tools.split(", ")) missing.add(tool);
-  if (scope === env.SMALTI_TESTS)
-    for (const [file, took] of Object.entries(ran)) durations[nameOf(file)] = took;
+  if (scope === env.SMALTI_TESTS) for (const [file, took] of ran) durations[nameOf(file)] = took;
 }
 
 let runs = 0;
@@ -218,7 +225,8 @@ async function run(
   const limits = [`--test-concurrency=${concurrency}`, `--test-timeout=${limitMs}`];
   // Property tests draw the same cases in each run; see there.
   const seeds = ["--import", "./dist/test/support/same-seeds.js"];
-  const args = [...flags, ...seeds, "--test", ...limits, ...reporters, ...together(files, scope)];
+  const programs = together(files, scope);
+  const args = [...flags, ...seeds, "--test", ...limits, ...reporters, ...programs];
   const startedMs = performance.now();
   const child = spawn(program, args, {
     cwd: root,
@@ -238,15 +246,9 @@ async function run(
     return { pass: 0, fail: 1, failures: [{ name: "a suite that hangs", reason }] };
   }
   const tookS = Math.round((performance.now() - startedMs) / 1000);
-  const { totals, skipped, files: ran, failures } = JSON.parse(readFileSync(summary, "utf8"));
-  // Newer versions of Node read paths as globs, and pass if none matches.
-  if (Object.keys(ran).length === 0)
-    failures.push({
-      name: "an empty suite",
-      reason: `No test ran. Check that TMPDIR contains no glob character.`,
-    });
+  const { totals, skipped, ran, failures } = resultOf(summary, programs);
   remember({ skipped, ran }, scope);
-  const longest = Object.entries(ran).sort(([, a], [, b]) => b.ms - a.ms);
+  const longest = ran.toSorted(([, a], [, b]) => b.ms - a.ms);
   const times = longest.map(([file, { ms }]) => `${basename(file)} ${(ms / 1000).toFixed(0)}`);
   print(`${tookS} s. Longest files, in seconds: ${times.slice(0, 10).join(", ")}\n`);
   return {
