@@ -1,6 +1,7 @@
 // Bugs to plant: one line of the built safety code each. `file` below dist/src, `find` stands there exactly once.
 // `test` names the test file that must notice it, such as "core/mirror/dkg"; without it, seeds and all unit tests are tried.
 // `title`, a pattern, selects the test within a slow file.
+// `also` disables other checks that would mask the bug. Those edits alone must not fail the test.
 import { broadcastMutants } from "./broadcast-mutants.mjs";
 import { clientMutants } from "./client-mutants.mjs";
 import { durabilityMutants } from "./durability-mutants.mjs";
@@ -445,7 +446,7 @@ export const mutants = [
     also: [
       "core/mirror/execute.js",
       "const heldBy = new Set([...pending.heldBy, author]);",
-      "const heldBy = new Set([...pending.heldBy, `${author}/${this.#batch.index}`]);",
+      "const heldBy = new Set([...pending.heldBy, pending.heldBy.has(author) ? author + 1 : author]);",
     ],
   },
   {

@@ -130,6 +130,34 @@ test("an abandoned upload gives up its content only when space is short", async 
   );
 });
 
+test("a record alone neither reserves nor leases the blob that it names as its change list", async () => {
+  const alice = signer("alice");
+  const bytes = Buffer.from("a file, and no change list");
+  const changes = { digest: sha256(bytes), bytes: bytes.length };
+  const record = { group: network.group, publisher: alice.publicKey, tree: "demo", changes };
+  const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
+  const state = { ...initialState(network), pending: new Map([[update.id, {}]]) };
+  const blobs = {
+    has: () => true,
+    size: () => bytes.length,
+    read: async () => bytes,
+    space: { availableBytes: 1000 },
+  } as unknown as BlobStore;
+  let leases = 0;
+  const deps = {
+    network,
+    blobs,
+    writer: { state, hasOutcome: () => false },
+    lists: new ChangeLists(blobs),
+    takedowns: noTakedowns,
+    renewLease: () => leases++,
+  };
+  const service = new UploadService(verifier, () => deps as never);
+  await service.open(update.wire);
+  assert.ok(service.find(update.id).ok);
+  assert.deepEqual([service.reserves(changes.digest), leases], [false, 0]);
+});
+
 test("a request cannot repeat an empty blob", async (t) => {
   const digest = sha256(Buffer.alloc(0));
   const writer = { state: initialState(network), hasOutcome: () => false };

@@ -9,9 +9,11 @@ import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
   encodeChanges,
   type SignedUpdate,
+  signUpdate,
   stateKeys,
   updateBody,
 } from "../../../src/core/mirror/index.ts";
+import { encodeLeaf } from "../../../src/core/mirror/leaves.ts";
 import { encodeOutcome } from "../../../src/core/mirror/records.ts";
 import { encodeSigning, type Signing } from "../../../src/core/mirror/threshold/key-state.ts";
 import { realSigner } from "../../support/consensus/dag-world.ts";
@@ -69,6 +71,42 @@ test("an update is kept while a signature share for it may be outstanding", asyn
   assert.equal(await removable([]), 2, "one writer's request keeps nothing");
   assert.equal(await removable([{ signers: new Map(), responses: new Map() }]), 0);
 });
+
+for (const phase of ["unfinished", "refused"])
+  test(`an update that is ${phase} keeps its change list, but no other file that it names as one`, async () => {
+    const host = await hostWithGarbage();
+    const signer = realSigner();
+    const list = encodeChanges({
+      tree: "demo",
+      baseHeight: 0,
+      changes: [changeTo("a", undefined)],
+    });
+    await host.blobs.putSmall([{ digest: sha256(list), bytes: list }]);
+    for (const bytes of [list, Buffer.from("garbage")]) {
+      const digest = sha256(bytes);
+      const origin = { publisher: signer.publicKey, tree: "demo" };
+      const changes = { digest, bytes: bytes.length };
+      const update = signUpdate(
+        { ...origin, group: digest, changes, nonce: "00".repeat(16) },
+        signer,
+      );
+      const { id } = update;
+      const leaf = encodeLeaf({
+        ...origin,
+        kind: "update",
+        id,
+        changes: digest,
+        outcome: "expired",
+        height: Height(0),
+        conflicts: [],
+        source: "",
+      });
+      if (phase === "unfinished") host.executed.pending.set(id, update);
+      else host.state.write([[stateKeys.leaf(host.executed.log.size++), leaf]]);
+    }
+    await host.collector().run();
+    assert.deepEqual([host.blobs.has(sha256(list)), host.has("garbage")], [true, false]);
+  });
 
 test("a host without heights collects no garbage: it may have the last copies", async () => {
   const host = new RetainingHost({ retain: { heights: "1" } });

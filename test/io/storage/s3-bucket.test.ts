@@ -136,15 +136,16 @@ describe("a bucket whose answers hide an error", () => {
   });
 
   test("only a missing object counts as missing, not a missing bucket", async () => {
-    answer = ({ url = "" }, response) =>
-      url.includes("list-type")
-        ? response.end(listOf("p/file2"))
-        : response.writeHead(404).end(errorOf("NoSuchKey"));
-    assert.equal(await bucket.get("file", 0, 10), undefined);
-    answer = (_, response) => response.writeHead(404).end(errorOf("NoSuchBucket"));
-    await assert.rejects(bucket.get("file", 0, 10), { code: "BUCKET_FAILED" });
-    answer = (_, response) => response.writeHead(404).end("a page of some proxy");
-    await assert.rejects(bucket.get("file", 0, 10), { code: "BUCKET_FAILED" });
+    const getAfter404 = (body: string) => {
+      answer = ({ url = "" }, response) =>
+        url.includes("list-type")
+          ? response.end(listOf("p/file2"))
+          : response.writeHead(404).end(body);
+      return bucket.get("file", 0, 10);
+    };
+    assert.equal(await getAfter404(errorOf("NoSuchKey")), undefined);
+    await assert.rejects(getAfter404(errorOf("NoSuchBucket")), { code: "BUCKET_FAILED" });
+    await assert.rejects(getAfter404("a page of some proxy"), { code: "BUCKET_FAILED" });
   });
 
   test("an object that is listed is not missing", async () => {
