@@ -177,14 +177,14 @@ async function supervise(child, print, limitMs) {
 
 /** Reads what the reporter wrote, and adds a failure for each process that has not run to its end. */
 function resultOf(summary, programs) {
-  const { files, failures, ...counts } = existsSync(summary)
+  const { files, failures, ...counts } = statSync(summary, { throwIfNoEntry: false })?.size
     ? JSON.parse(readFileSync(summary, "utf8"))
     : { totals: { pass: 0, fail: 0 }, skipped: [], files: {}, failures: [] };
   for (const path of programs.filter((one) => !existsSync(endMarkOf(one))))
     failures.push({
       name: basename(path),
       reason:
-        "The process exited early, left a hook or an await unsettled, or never started (a glob character in TMPDIR?).",
+        "The process did not run to its end: it exited, a hook failed, or an await never settled. A glob character in TMPDIR keeps it from starting.",
     });
   const ran = Object.entries(files).filter(([file]) => !file.endsWith(".test.js.mjs"));
   return { ...counts, ran, failures };

@@ -83,7 +83,7 @@ export const walkMutants = [
     file: "io/storage/s3-bucket.js",
     find: "const stored = await withRetries(requests, address, () => client.getContentLength(",
     put: "const stored = bytes ?? await withRetries(requests, address, () => client.getContentLength(",
-    says: "an upload in parts has succeeded if the bucket answers 200",
+    says: "the size of an uploaded object is not checked",
     test: "io/storage/s3-bucket",
   },
   {

@@ -32,6 +32,7 @@ test("a test process leaves its end mark only if everything has run", async () =
     "await new Promise(() => {});": false,
     "after(() => new Promise(() => {}));": false,
     'test("b", () => process.exit(0));': false,
+    "setTimeout(() => process.exit(0), 1000);": false,
   };
   const found = await Promise.all(Object.keys(cases).map(async (code) => [code, await ends(code)]));
   assert.deepEqual(Object.fromEntries(found), cases);
