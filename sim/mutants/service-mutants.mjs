@@ -126,4 +126,11 @@ export const serviceMutants = [
     says: "a mirror that lags before its first passed audit is forgotten",
     test: "core/durability/durability",
   },
+  {
+    file: "app/host/node/epoch.js",
+    find: "await markEntered(keysDirectory, network, others);",
+    put: "",
+    says: "a writer can sign in an epoch without its marker",
+    test: "system/hosts/stop",
+  },
 ];

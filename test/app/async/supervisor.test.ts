@@ -31,7 +31,7 @@ test("services start one after the other, and stop in reverse order once all wer
   assert.equal(seen.length, 6, "nothing stops twice");
 });
 
-test("whichever service cannot start, it and those before it stop, and none after it starts", async () => {
+test("whichever service cannot start, all stop, and none after it starts", async () => {
   for (let bad = 0; bad < 4; bad++) {
     const { seen, supervisor } = group(4, bad);
     await assert.rejects(supervisor.start(), new RegExp(`no ${bad}`));
@@ -39,9 +39,15 @@ test("whichever service cannot start, it and those before it stop, and none afte
     assert.deepEqual(seen, [
       ...tried.map((i) => `start ${i}`),
       ...tried.map((i) => `end ${i}`),
-      ...tried.reverse().map((i) => `stop ${i}`),
+      ...[3, 2, 1, 0].map((i) => `stop ${i}`),
     ]);
   }
+});
+
+test("services that never started stop too", async () => {
+  const { seen, supervisor } = group(2);
+  await supervisor.stop();
+  assert.deepEqual(seen, ["stop 1", "stop 0"]);
 });
 
 test("repeated work never runs twice at a time, and ends with its signal", async () => {

@@ -5,7 +5,7 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import { isAliveAfter, verifyHop } from "../../../core/proof/index.ts";
 import { fetchHops, type VerifiedHop } from "../../client/verify/index.ts";
 import { call, checkpointEndpoint } from "../../shared/api/index.ts";
-import { RecentActions, type Service } from "../../shared/async/index.ts";
+import { RecentActions } from "../../shared/async/index.ts";
 import type { SsrfGuard } from "../../shared/http/index.ts";
 import { type HostStore, isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
@@ -31,7 +31,7 @@ interface DiscoveryDeps {
  * Learns of later epochs, in either role. Every hop (epoch-change proof) from outside passes {@link adopt}, which only
  * extends the chain that this host has verified.
  */
-export class EpochDiscovery implements Service {
+export class EpochDiscovery {
   readonly #deps: DiscoveryDeps;
   readonly #stop = new AbortController();
   #newest: Network;
@@ -47,8 +47,9 @@ export class EpochDiscovery implements Service {
     this.#newest = deps.newest;
   }
 
-  start(signal: AbortSignal): void {
-    signal.addEventListener("abort", () => this.#stop.abort(), { once: true });
+  /** Cancels all requests, and stores no more hops. */
+  stop(): void {
+    this.#stop.abort();
   }
 
   /** The network in the newest epoch that this host knows. */

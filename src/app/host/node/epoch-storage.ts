@@ -277,9 +277,11 @@ export function rememberSplit(
 
 /** Cancels all waits and fetches of an epoch. Clients that wait for the position of their messages keep waiting. */
 export function leaveEpoch({
+  discovery,
   fetcher,
   notifier,
-}: Pick<EpochStorage, "fetcher" | "notifier">): void {
+}: Pick<EpochStorage, "discovery" | "fetcher" | "notifier">): void {
+  discovery.stop();
   fetcher.stop();
   notifier.close();
 }

@@ -8,6 +8,7 @@ import {
   hasEnteredLaterEpoch,
   hasEnteredRival,
   lastKnownWriters,
+  markEntered,
 } from "../committee/index.ts";
 import { certificateCopier } from "../retention/index.ts";
 import { isEpochFinished, isSameGroupEpoch, readContest, readGroupEpoch } from "../store/index.ts";
@@ -146,6 +147,16 @@ export async function openEpoch(
       ? openReader({ host, storage }, { recovery, until, contested, broadcast: ports.broadcast })
       : await openWriter({ host, storage }, { self, recovery, openLinks: ports.openLinks });
   const { role, reader } = context;
+  await registers.enter(
+    { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
+    { self, isIntact: recovery.maySign },
+  );
+  // The marker must be durable before the first signature, and a request can cause one before the services start.
+  if (self !== undefined && network.epoch > 0) {
+    const others = network.writers.filter(({ index }) => index !== self).map(({ http }) => http);
+    await markEntered(keysDirectory, network, others);
+  }
+  // After the last step that can fail: gossip sets a reader to work, and only an assembled epoch can be stopped.
   const { content, heads, follow } = storage;
   neighbours.enterEpoch({
     network: newest,
@@ -162,10 +173,6 @@ export async function openEpoch(
         storage.discovery.onClaim(url, progress.epoch, neighbours.ssrfGuard).catch(fatal);
     },
   });
-  await registers.enter(
-    { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
-    { self, isIntact: recovery.maySign },
-  );
   return assembleEpoch({ host, storage, ...context }, services);
 }
 
@@ -181,7 +188,6 @@ function assembleEpoch(epoch: EpochContext, roleServices: readonly Service[]): E
     },
     certificateCopier(storage),
     storage.skips,
-    storage.discovery,
     ...roleServices,
     { start: () => storage.content.advance() },
     ...services,

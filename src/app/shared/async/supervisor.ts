@@ -5,7 +5,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 export interface Service {
   /** Resolves once the service is ready, and rejects if it cannot start. It must end once `signal` aborts. */
   start?(signal: AbortSignal): void | Promise<void>;
-  /** Resolves once all work of the service has ended. It is also called after a failed start. */
+  /**
+   * Resolves once all work of the service has ended. It is also called if the start failed or never ran, because a
+   * request may have reached the service before.
+   */
   stop?(): unknown;
 }
 
@@ -13,8 +16,6 @@ export interface Service {
 export class Supervisor {
   /** Bound: the services of a host or of one epoch, about a dozen. */
   readonly #services: Service[] = [];
-  /** Bound: as many as `#services`. */
-  readonly #started: Service[] = [];
   readonly #abort = new AbortController();
 
   constructor() {
@@ -27,13 +28,10 @@ export class Supervisor {
     this.#services.push(...services);
   }
 
-  /** Starts all services. If one cannot start, stops it and those before it, and rejects. */
+  /** Starts all services. If one cannot start, stops them all, and rejects. */
   async start(): Promise<void> {
     try {
-      for (const service of this.#services) {
-        this.#started.push(service);
-        await service.start?.(this.#abort.signal);
-      }
+      for (const service of this.#services) await service.start?.(this.#abort.signal);
     } catch (error) {
       await this.stop();
       throw error;
@@ -43,7 +41,7 @@ export class Supervisor {
   /** Stops all services in reverse order. It aborts all of them first, because they may be waiting for one another. */
   async stop(): Promise<void> {
     this.#abort.abort();
-    for (const service of this.#started.splice(0).reverse()) await service.stop?.();
+    for (const service of this.#services.splice(0).reverse()) await service.stop?.();
   }
 }
 

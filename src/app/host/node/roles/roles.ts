@@ -18,7 +18,6 @@ import {
   hopPusher,
   Joining,
   loadRoleKeys,
-  markEntered,
   type RoleKeys,
   restoreConsents,
   SplitFollower,
@@ -106,24 +105,12 @@ export async function openWriter(
         void storage.discovery.fetchFrom(defined(network.writers[peer], "a peer is a writer").http),
     )
     .on("complete", (changes) => void auditor.onPublished(changes));
-  // A marker beside the keys records that this host signs in this epoch. It must be durable before the first signature.
-  const marker: Service = {
-    start: async () => {
-      const others = network.writers.filter(({ index }) => index !== self);
-      if (network.epoch > 0)
-        await markEntered(
-          keysDirectory,
-          network,
-          others.map(({ http }) => http),
-        );
-    },
-  };
   const consents: Service = {
     start: () => restoreConsents({ network, nodeKey, verifier, dataDirectory }, writer),
   };
   return {
     context: { role: writer, writer, reader: undefined },
-    services: [marker, writer, consents, splits, epochEnd, hopPusher({ ...deps, self }), auditor],
+    services: [writer, consents, splits, epochEnd, hopPusher({ ...deps, self }), auditor],
   };
 }
 

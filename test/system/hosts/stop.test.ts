@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readdir } from "node:fs/promises";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { homeOf } from "../../../src/app/host/config/index.ts";
+import { defaultPorts, type HostPorts } from "../../../src/app/host/node/host-ports.ts";
+import { startNodeWithPorts } from "../../../src/app/host/node/index.ts";
+import { call, exchangeEndpoint, opinionsEndpoint } from "../../../src/app/shared/api/index.ts";
+import { encodeExchange } from "../../../src/core/broadcast/exchange.ts";
+import { noProgress } from "../../../src/core/broadcast/index.ts";
+import { loadKeyFile } from "../../../src/io/files/index.ts";
+import { type Net, startNet, until } from "../../support/hosts/net.ts";
+import { publishText } from "../../support/hosts/publishing.ts";
+
+// The gateway passes requests to an epoch as soon as it is open, even if its services then never start.
+
+function untilNoTimer(): Promise<void> {
+  const isIdle = (): boolean => !process.getActiveResourcesInfo().includes("Timeout");
+  return until(isIdle, 30_000, "no timer keeps the process alive");
+}
+
+/** Starts a writer and a reader, and ends one of them, so that it can run in this process. */
+async function netWithout(name: string, t: TestContext): Promise<Net> {
+  const net = await startNet({ writers: 1, readers: 1, logLevel: "error" });
+  t.after(() => net.stop());
+  await net.host(name).end();
+  return net;
+}
+
+/** Returns ports whose gateway gets requests just before it closes: gossip for a reader, and a query for a writer. */
+async function withLateRequests(net: Net): Promise<HostPorts> {
+  const { keysDirectory } = homeOf(net.host("w0").host.home);
+  const { publicKey } = await loadKeyFile(join(keysDirectory, "node.json"));
+  const body = encodeExchange({ progress: noProgress, from: publicKey, records: null });
+  const openGateway: HostPorts["openGateway"] = async (...args) => {
+    const { server, port } = await defaultPorts.openGateway(...args);
+    const closeAtOnce = server.close.bind(server);
+    const close = async (): Promise<void> => {
+      await call(`http://127.0.0.1:${port}`, exchangeEndpoint, {}, { body });
+      await call(`http://127.0.0.1:${port}`, opinionsEndpoint, {});
+      await closeAtOnce();
+    };
+    return { server: Object.assign(server, { close }), port };
+  };
+  return { ...defaultPorts, openGateway };
+}
+
+/** Returns ports that call `onChange` in the middle of an epoch change, and in a reader's start. */
+function watching(ports: HostPorts, onChange: () => void): HostPorts {
+  return {
+    ...ports,
+    broadcast: (options) => {
+      onChange();
+      return ports.broadcast(options);
+    },
+    openLinks: async (options) => {
+      const links = await ports.openLinks(options);
+      const close = links.close.bind(links);
+      return Object.assign(links, { close: () => close().then(onChange) });
+    },
+  };
+}
+
+for (const name of ["r0", "w0"])
+  test(`${name} leaves no timer if it is stopped during an epoch change, and continues after a restart`, async (t) => {
+    const net = await netWithout(name, t);
+    const host = net.host(name);
+    let onChange = (): void => undefined;
+    const ports = watching(await withLateRequests(net), () => onChange());
+    const node = await startNodeWithPorts(host.host.home, ports);
+    const stopped = new Promise<void>((resolve) => {
+      onChange = () => resolve(node.stop());
+    });
+    // The command fails if the only writer stops before it responds.
+    await Promise.all([net.run("epoch", "end"), stopped]);
+    await untilNoTimer();
+    // Any request could have made the writer sign in the new epoch, so the marker must exist.
+    const keys = await readdir(homeOf(host.host.home).keysDirectory);
+    assert.equal(keys.filter((file) => file.endsWith("entered")).length, name === "w0" ? 1 : 0);
+    await host.start();
+    await publishText(net, { tree: "t", name: "a", text: "a" });
+    for (const { epoch } of await net.agree(1)) assert.equal(epoch, 1);
+  });
+
+test("a reader leaves no timer if its admin port is taken", async (t) => {
+  const net = await netWithout("r0", t);
+  const { home, admin } = net.host("r0").host;
+  const taken = createServer().listen(Number(new URL(admin).port), "127.0.0.1");
+  t.after(() => taken.close());
+  await once(taken, "listening");
+  await assert.rejects(startNodeWithPorts(home, await withLateRequests(net)), {
+    code: "LISTEN_FAILED",
+  });
+  await untilNoTimer();
+});
