@@ -22,6 +22,9 @@ const clientState = mkdtempSync(join(tmpdir(), "smalti-state-"));
 let clients = 0;
 process.once("exit", () => rmSync(clientState, { recursive: true, force: true }));
 
+/** How long a host may take to end after a signal, milliseconds. */
+const endMs = 60_000;
+
 /** The result of a command. */
 export interface Ran {
   readonly code: number;
@@ -120,12 +123,23 @@ export class HostProcess {
     if (!this.isRunning) throw new Error(`${this.host.name} ended:\n${this.log}`);
   }
 
-  /** Sends a signal to the process and waits for its end. Returns the exit code, or −1 after a signal. */
+  /**
+   * Sends a signal to the process and waits for its end. Returns the exit code, or −1 after a signal. Like a service
+   * manager, it kills a process that does not end. That is an error only in this release: earlier ones can stay alive
+   * after they have closed their files, if the signal arrives during an epoch change.
+   */
   async end(signal: NodeJS.Signals = "SIGTERM"): Promise<number> {
     const child = this.#child;
     if (child === undefined) return 0;
     if (child.exitCode === null && child.signalCode === null) child.kill(signal);
-    return this.exited();
+    let isKilled = false;
+    const timer = setTimeout(() => {
+      isKilled = child.kill("SIGKILL");
+    }, endMs);
+    const code = await this.exited().finally(() => clearTimeout(timer));
+    if (isKilled && this.program === main)
+      throw new Error(`${this.host.name} did not end after ${signal}:\n${this.log.slice(-2000)}`);
+    return code;
   }
 
   exited(): Promise<number> {
