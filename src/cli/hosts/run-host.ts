@@ -5,6 +5,9 @@ import { exitCodeOf, printStderr } from "../lib/output.ts";
 import { surviveHangup } from "./hangup.ts";
 import { tuneHeapGrowth } from "./heap-growth.ts";
 
+/** How long the process of a stopped host has to end by itself, milliseconds. */
+const exitDelayMs = 1000;
+
 /**
  * Runs a host until SIGTERM or SIGINT, and ends the process if the host fails. `task` starts once the host listens; if
  * it rejects, the host stops, and so this rejects.
@@ -14,14 +17,15 @@ export async function runHost(
   task: (node: RunningNode) => Promise<void> = async () => undefined,
 ): Promise<void> {
   surviveHangup();
-  // Imported lazily: without the host's code, the other commands start in half the time.
-  const { defaultPorts, SplitReachedError, startNodeWithPorts } = await import(
-    "../../app/host/node/index.ts"
-  );
+  // Before the first wait: `smalti serve` ignores these signals otherwise.
   const stop = new Promise<undefined>((done) => {
     process.once("SIGTERM", () => done(undefined));
     process.once("SIGINT", () => done(undefined));
   });
+  // Imported lazily: without the host's code, the other commands start in half the time.
+  const { defaultPorts, SplitReachedError, startNodeWithPorts } = await import(
+    "../../app/host/node/index.ts"
+  );
   let failure: Error | undefined;
   let running: Promise<undefined> | undefined;
   const config = await loadConfig(home);
@@ -34,11 +38,17 @@ export async function runHost(
       await node.stop();
       throw error;
     });
-    if (failure === undefined) return node.stop();
+    if (failure === undefined) return stopAndExit(node);
     printStderr(`smalti: ${failure.message}`);
     if (failure instanceof SplitReachedError) await node.stop();
   } while (failure instanceof SplitReachedError);
   process.exit(exitCodeOf(failure));
+}
+
+/** Stops a host. Work for clients that have gone, such as queued requests to writers, then cannot keep the process alive. */
+async function stopAndExit(node: RunningNode): Promise<void> {
+  await node.stop();
+  setTimeout(() => process.exit(), exitDelayMs).unref();
 }
 
 /**

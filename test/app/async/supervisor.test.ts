@@ -50,6 +50,24 @@ test("services that never started stop too", async () => {
   assert.deepEqual(seen, ["stop 1", "stop 0"]);
 });
 
+test("a second stop waits for the first", async () => {
+  const { seen, supervisor } = group(1);
+  supervisor.add({ stop: () => new Promise(setImmediate) });
+  void supervisor.stop();
+  await supervisor.stop();
+  assert.deepEqual(seen, ["stop 0"]);
+});
+
+test("a service that cannot stop keeps no other running, and does not hide why a start failed", async () => {
+  const [stopping, starting] = [group(1), group(1, 0)];
+  for (const { supervisor } of [stopping, starting])
+    supervisor.add({ stop: () => Promise.reject(new Error("stuck")) });
+  await assert.rejects(stopping.supervisor.stop(), /stuck/);
+  assert.deepEqual(stopping.seen, ["stop 0"]);
+  await assert.rejects(starting.supervisor.start(), /no 0/);
+  assert.equal(starting.seen.at(-1), "stop 0");
+});
+
 test("repeated work never runs twice at a time, and ends with its signal", async () => {
   const end = new AbortController();
   // The work of a host does not keep its process alive.

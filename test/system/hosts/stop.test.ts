@@ -14,8 +14,6 @@ import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 
-// The gateway passes requests to an epoch as soon as it is open, even if its services then never start.
-
 function untilNoTimer(): Promise<void> {
   const isIdle = (): boolean => !process.getActiveResourcesInfo().includes("Timeout");
   return until(isIdle, 30_000, "no timer keeps the process alive");
@@ -29,7 +27,10 @@ async function netWithout(name: string, t: TestContext): Promise<Net> {
   return net;
 }
 
-/** Returns ports whose gateway gets requests just before it closes: gossip for a reader, and a query for a writer. */
+/**
+ * Returns ports whose gateway gets requests just before it closes: gossip for a reader, and a query for a writer. They
+ * reach an epoch that is open, even if its services have never started.
+ */
 async function withLateRequests(net: Net): Promise<HostPorts> {
   const { keysDirectory } = homeOf(net.host("w0").host.home);
   const { publicKey } = await loadKeyFile(join(keysDirectory, "node.json"));
@@ -94,4 +95,16 @@ test("a reader leaves no timer if its admin port is taken", async (t) => {
     code: "LISTEN_FAILED",
   });
   await untilNoTimer();
+});
+
+test("SIGTERM ends a reader although requests wait for a writer that is down", async (t) => {
+  const net = await netWithout("w0", t);
+  const reader = net.host("r0");
+  // The reader tries each of them for ten seconds, one after the other.
+  const waiting = Promise.allSettled(
+    Array.from({ length: 20 }, () => fetch(`${reader.http}/.smalti/registers.json`)),
+  );
+  await reader.status();
+  assert.equal(await reader.end(), 0);
+  await waiting;
 });

@@ -147,15 +147,15 @@ export async function openEpoch(
       ? openReader({ host, storage }, { recovery, until, contested, broadcast: ports.broadcast })
       : await openWriter({ host, storage }, { self, recovery, openLinks: ports.openLinks });
   const { role, reader } = context;
-  await registers.enter(
-    { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
-    { self, isIntact: recovery.maySign },
-  );
   // The marker must be durable before the first signature, and a request can cause one before the services start.
   if (self !== undefined && network.epoch > 0) {
     const others = network.writers.filter(({ index }) => index !== self).map(({ http }) => http);
     await markEntered(keysDirectory, network, others);
   }
+  await registers.enter(
+    { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
+    { self, isIntact: recovery.maySign },
+  );
   // After the last step that can fail: gossip sets a reader to work, and only an assembled epoch can be stopped.
   const { content, heads, follow } = storage;
   neighbours.enterEpoch({

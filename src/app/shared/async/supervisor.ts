@@ -17,6 +17,7 @@ export class Supervisor {
   /** Bound: the services of a host or of one epoch, about a dozen. */
   readonly #services: Service[] = [];
   readonly #abort = new AbortController();
+  #stopped: Promise<void> | undefined;
 
   constructor() {
     // Each service may add several abort listeners.
@@ -33,15 +34,30 @@ export class Supervisor {
     try {
       for (const service of this.#services) await service.start?.(this.#abort.signal);
     } catch (error) {
-      await this.stop();
+      // The cause matters more than a failure of the clean-up.
+      await this.stop().catch(() => undefined);
       throw error;
     }
   }
 
-  /** Stops all services in reverse order. It aborts all of them first, because they may be waiting for one another. */
-  async stop(): Promise<void> {
+  /** Stops all services once, in reverse order. If some fail, it stops the others, and rejects with the first error. */
+  stop(): Promise<void> {
+    this.#stopped ??= this.#stopAll();
+    return this.#stopped;
+  }
+
+  async #stopAll(): Promise<void> {
+    // All are aborted first, because they may be waiting for one another.
     this.#abort.abort();
-    for (const service of this.#services.splice(0).reverse()) await service.stop?.();
+    const errors: unknown[] = [];
+    for (const service of this.#services.splice(0).reverse()) {
+      try {
+        await service.stop?.();
+      } catch (error) {
+        errors.push(error);
+      }
+    }
+    if (errors.length > 0) throw errors[0];
   }
 }
 
