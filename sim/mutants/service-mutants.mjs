@@ -133,4 +133,18 @@ export const serviceMutants = [
     says: "a writer can sign in an epoch without its marker",
     test: "system/hosts/stop",
   },
+  {
+    file: "io/storage/disk-full.js",
+    find: "isAbandonedWrite(error.cause)",
+    put: "false",
+    says: "a stop on a full disk keeps a writer from signing",
+    test: "app/node/terminate",
+  },
+  {
+    file: "io/storage/disk-full.js",
+    find: "return (error instanceof DiskFullError",
+    put: "return (isDiskFull(error)",
+    says: "a writer signs on after a sync that failed on a full disk",
+    test: "app/node/terminate",
+  },
 ];

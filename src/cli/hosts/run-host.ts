@@ -8,20 +8,31 @@ import { tuneHeapGrowth } from "./heap-growth.ts";
 /** How long the process of a stopped host has to end by itself, milliseconds. */
 const exitDelayMs = 1000;
 
+type Task = (node: RunningNode) => Promise<void>;
+
 /**
- * Runs a host until SIGTERM or SIGINT, and ends the process if the host fails. `task` starts once the host listens; if
- * it rejects, the host stops, and so this rejects.
+ * Runs a host until SIGTERM or SIGINT, reports any failure, and makes sure that the process ends. `task` starts once the
+ * host listens; if it rejects, the host stops.
  */
-export async function runHost(
-  home: string,
-  task: (node: RunningNode) => Promise<void> = async () => undefined,
-): Promise<void> {
+export async function runHost(home: string, task: Task = async () => undefined): Promise<void> {
   surviveHangup();
   // Before the first wait: `smalti serve` ignores these signals otherwise.
   const stop = new Promise<undefined>((done) => {
     process.once("SIGTERM", () => done(undefined));
     process.once("SIGINT", () => done(undefined));
   });
+  try {
+    await runUntil(stop, home, task);
+  } catch (error) {
+    const { reportFailure } = await import("../failure.ts");
+    process.exitCode = await reportFailure(error);
+  }
+  // Work for clients that have gone, such as queued requests to writers, could keep the process alive for hours.
+  setTimeout(() => process.exit(), exitDelayMs).unref();
+}
+
+/** Ends the process at once if the host fails before `stop`. Rejects if its start, its stop or the task fails. */
+async function runUntil(stop: Promise<undefined>, home: string, task: Task): Promise<void> {
   // Imported lazily: without the host's code, the other commands start in half the time.
   const { defaultPorts, SplitReachedError, startNodeWithPorts } = await import(
     "../../app/host/node/index.ts"
@@ -38,17 +49,17 @@ export async function runHost(
       await node.stop();
       throw error;
     });
-    if (failure === undefined) return stopAndExit(node);
+    if (failure === undefined) {
+      await node.stop();
+      // The host may have failed while it stopped.
+      const late = await Promise.race([node.failed, undefined]);
+      if (late === undefined || late instanceof SplitReachedError) return;
+      throw late;
+    }
     printStderr(`smalti: ${failure.message}`);
     if (failure instanceof SplitReachedError) await node.stop();
   } while (failure instanceof SplitReachedError);
   process.exit(exitCodeOf(failure));
-}
-
-/** Stops a host. Work for clients that have gone, such as queued requests to writers, then cannot keep the process alive. */
-async function stopAndExit(node: RunningNode): Promise<void> {
-  await node.stop();
-  setTimeout(() => process.exit(), exitDelayMs).unref();
 }
 
 /**

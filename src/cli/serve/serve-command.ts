@@ -108,7 +108,7 @@ async function serve(
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
   await runHost(home, (node) => publishThrough(node, prepared, { directory, tree, options }));
   // Ends the watch, and any publication in progress.
-  process.exit(exitCodes.ok);
+  process.exit();
 }
 
 function refuseHomeInside(root: string, home: string): void {

@@ -2,9 +2,10 @@ import { randomBytes } from "node:crypto";
 import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { diskSpace, ignoreAbsent, isOutOfSpace, nodeFiles, replaceFile } from "../files/index.ts";
+import { diskSpace, ignoreAbsent, nodeFiles, replaceFile } from "../files/index.ts";
 import { DiskFullError, type FileSystem } from "../ports/index.ts";
 import type { Disposables } from "./disk-budget.ts";
+import { isDiskFull } from "./disk-full.ts";
 import { PartialFiles } from "./partial-files.ts";
 import { retryingFiles } from "./retrying-files.ts";
 
@@ -15,9 +16,6 @@ const nearlyFullFactor = 16;
 
 /** The write-ahead log would use up a common ballast, so garbage collection has its own. */
 const purposes = ["log", "gc"] as const;
-
-const isDiskFull = (error: unknown): boolean =>
-  isOutOfSpace(error) || error instanceof DiskFullError;
 
 /**
  * Keeps a host working on a disk that something other than content has filled. It holds space in ballast files, deletes
@@ -100,7 +98,7 @@ export class DiskReserve {
     await this.disposables.dispose();
   }
 
-  /** Repeats a write for as long as it finds the disk full, until {@link stop}. */
+  /** Repeats a write for as long as it finds the disk full. Throws DISK_FULL after {@link stop}. */
   async retryWhileFull<T>(write: () => Promise<T>): Promise<T> {
     for (let attempt = 0; ; attempt++)
       try {
@@ -108,7 +106,10 @@ export class DiskReserve {
       } catch (error) {
         if (!isDiskFull(error)) throw error;
         if (attempt === 0) await this.#makeRoom().catch(this.#onError);
-        else if (!(await this.#awaitSpace())) throw error;
+        else if (!(await this.#awaitSpace()))
+          throw new DiskFullError("the host stopped while a write waited for disk space", {
+            cause: error,
+          });
       }
   }
 

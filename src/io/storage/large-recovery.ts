@@ -1,11 +1,11 @@
 import { rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { Digest } from "../../core/base/index.ts";
-import { isOutOfSpace, listIfPresent } from "../files/index.ts";
-import type { SizedBlob } from "../ports/index.ts";
-import { type BlobSuspects, DiskFullError, type StateStore } from "../ports/index.ts";
+import { listIfPresent } from "../files/index.ts";
+import type { BlobSuspects, SizedBlob, StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { ColdIndex } from "./cold-index.ts";
+import { isDiskFull } from "./disk-full.ts";
 import { removeRecipe } from "./draft-recipe.ts";
 import type { LargeBlobs } from "./large-blobs.ts";
 import { ignoreDataLoss, largeName } from "./large-files.ts";
@@ -150,5 +150,5 @@ function extensionsAmong(names: ReadonlySet<string>, digest: Digest): ReadonlySe
 
 /** For writes that the next start repeats. */
 function ignoreFullDisk(error: unknown): void {
-  if (!isOutOfSpace(error) && !(error instanceof DiskFullError)) throw error;
+  if (!isDiskFull(error)) throw error;
 }

@@ -1,7 +1,7 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
 import { assert, limits, messageOf } from "../../core/base/index.ts";
-import { isOutOfSpace, nodeFiles, writeFully } from "../files/index.ts";
+import { nodeFiles, writeFully } from "../files/index.ts";
 import {
   DiskFullError,
   type FileSystem,
@@ -10,6 +10,7 @@ import {
   type RecordLog,
   StorageError,
 } from "../ports/index.ts";
+import { isDiskFull } from "./disk-full.ts";
 import {
   checksum,
   headBytes,
@@ -221,7 +222,7 @@ export class FileRecordLog implements RecordLog {
       const end = await writeFully(handle, buffer, offset);
       assert(end === offset + length, "the log buffer does not change while it is written");
     } catch (cause) {
-      if (!isOutOfSpace(cause)) throw cause;
+      if (!isDiskFull(cause)) throw cause;
       this.#buffer = buffer.concat(this.#buffer);
       [this.#bufferedFrom, this.#buffered] = [offset, length + this.#buffered];
       throw new DiskFullError(`the disk is full: cannot write ${path}`, { cause });
@@ -404,5 +405,5 @@ async function* scanSegment(
 }
 
 function ignoreOutOfSpace(error: unknown): void {
-  if (!isOutOfSpace(error)) throw error;
+  if (!isDiskFull(error)) throw error;
 }

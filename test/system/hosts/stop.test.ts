@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readdir } from "node:fs/promises";
+import { type ClientRequest, get } from "node:http";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { appendMessages } from "../../../src/app/client/broadcast/index.ts";
 import { homeOf } from "../../../src/app/host/config/index.ts";
 import { defaultPorts, type HostPorts } from "../../../src/app/host/node/host-ports.ts";
 import { startNodeWithPorts } from "../../../src/app/host/node/index.ts";
@@ -11,6 +13,7 @@ import { call, exchangeEndpoint, opinionsEndpoint } from "../../../src/app/share
 import { encodeExchange } from "../../../src/core/broadcast/exchange.ts";
 import { noProgress } from "../../../src/core/broadcast/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
+import { appendVia } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 
@@ -100,11 +103,35 @@ test("a reader leaves no timer if its admin port is taken", async (t) => {
 test("SIGTERM ends a reader although requests wait for a writer that is down", async (t) => {
   const net = await netWithout("w0", t);
   const reader = net.host("r0");
-  // The reader tries each of them for ten seconds, one after the other.
-  const waiting = Promise.allSettled(
-    Array.from({ length: 20 }, () => fetch(`${reader.http}/.smalti/registers.json`)),
-  );
-  await reader.status();
+  const request = (path: string): ClientRequest =>
+    get(`${reader.http}/.smalti/${path}`, { agent: false }).on("error", () => undefined);
+  // The reader tries each of these for ten seconds, one after the other.
+  for (let i = 0; i < 20; i++) await once(request("registers.json"), "finish");
+  // Connections are accepted in order, so the others have arrived before this one.
+  await once(request("status.json"), "response");
   assert.equal(await reader.end(), 0);
-  await waiting;
+});
+
+/** Only large writes use this method. It sends SIGTERM to its own process, and fails once the stop has begun. */
+const failingWrite = `
+  import { open } from "node:fs/promises";
+  const file = await open(process.execPath);
+  await file.close();
+  Object.getPrototypeOf(file).writev = () =>
+    new Promise((_, reject) => {
+      process.on("SIGTERM", () => setImmediate(reject, new Error("injected EIO")));
+      process.kill(process.pid, "SIGTERM");
+    });`;
+
+test("a write that fails during the stop gives exit code 8", async (t) => {
+  const net = await netWithout("w0", t);
+  const writer = net.host("w0");
+  const preload = `data:text/javascript,${encodeURIComponent(failingWrite)}`;
+  await writer.start(["env", `NODE_OPTIONS=--import=${preload}`]);
+  await appendVia(writer, "it signs");
+  await assert.rejects(appendMessages(writer.http, [Buffer.alloc(60_000), Buffer.alloc(60_000)]));
+  await until(() => !writer.isRunning, 60_000, "the writer ends");
+  assert.equal(await writer.exited(), 8, writer.log);
+  const report = /smalti: cannot write .*injected EIO \[STORAGE_/;
+  await until(() => report.test(writer.log), 10_000, "the writer has named the cause");
 });

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { cp, mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { appendMessages } from "../../../src/app/client/broadcast/index.ts";
+import { homeOf } from "../../../src/app/host/config/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { DiskReserve, openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { noEvidence, signedBlocks } from "../../support/consensus/signed-blocks.ts";
@@ -57,7 +58,7 @@ describe("a full disk", () => {
     await until(isWaiting, 10_000, "the writer on the full disk waits for space");
     assert.doesNotMatch(host.log, /Unhandled|uncaught|^\s+at .*\.js:\d+/m);
     await appendVia(net.host("w0"), "the others go on");
-    await host.end();
+    assert.equal(await host.end(), 0, host.log);
   });
 
   test("a writer started on a full disk runs, or exits with code 8", async () => {
@@ -124,7 +125,7 @@ describe("a small disk", () => {
     });
     const other = join(directory, "other");
     const fill = () =>
-      assert.rejects(writeFile(other, Buffer.alloc(16 << 20), { flag: "a" }), { code: "ENOSPC" });
+      assert.rejects(writeFile(other, Buffer.alloc(17 << 20), { flag: "a" }), { code: "ENOSPC" });
     return { directory, fill, makeRoom: () => rm(other) };
   }
 
@@ -140,6 +141,39 @@ describe("a small disk", () => {
     await reserve.prepareCollection();
     await write("removals");
     assert.deepEqual((await readdir(directory)).sort(), ["log", "other", "removals"]);
+  });
+
+  test("a host keeps running while its log cannot be written, and logs again once it can", async (t) => {
+    const net = await startNet({ writers: 1, readers: 0 });
+    t.after(() => net.stop());
+    const { directory, fill, makeRoom } = await smallDisk(t);
+    const [host, log] = [net.host("w0"), join(directory, "log")];
+    await host.end();
+    await fill();
+    await host.start(["sh", "-c", 'exec "$@" 2>>"$0"', log]);
+    await publishText(net, { tree: "t", name: "a", text: "a" });
+    assert.equal(await readFile(log, "utf8"), "");
+    await makeRoom();
+    await publishText(net, { tree: "t", name: "b", text: "b" });
+    assert.equal(await host.end(), 0);
+    assert.match(await readFile(log, "utf8"), /"height":2,"msg":"update finished"/);
+  });
+
+  test("a writer needs no space to enter its epoch again", async (t) => {
+    const { directory, fill } = await smallDisk(t);
+    const net = await startNet({ writers: 1, readers: 0 });
+    t.after(() => net.stop());
+    const host = net.host("w0");
+    await net.must("epoch", "end");
+    await publishText(net, { tree: "t", name: "a", text: "a" });
+    await host.end();
+    const keys = homeOf(host.host.home).keysDirectory;
+    execFileSync("mv", [keys, directory]);
+    await symlink(join(directory, "keys"), keys);
+    await fill();
+    await host.start();
+    assert.equal(await publishText(net, { tree: "t", name: "b", text: "b" }), 2);
+    assert.equal((await host.status()).epoch, 1);
   });
 
   test("content from a bucket never fills it", async (t) => {

@@ -8,6 +8,7 @@ import {
   type LoadedKey,
   loadKeyFile,
   replaceFile,
+  syncDirectory,
   unlessAbsent,
 } from "../../../io/files/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
@@ -223,7 +224,10 @@ export async function markEntered(
   const text = [others.length + 1, ...others, historyLine(target)]
     .map((line) => `${line}\n`)
     .join("");
-  await replaceFile(markerFile(directory, target), text);
+  const path = markerFile(directory, target);
+  // A restart needs no free space. The sync completes a rename that a crash has interrupted.
+  const isWritten = (await readFile(path, "utf8").catch(() => undefined)) === text;
+  await (isWritten ? syncDirectory(directory) : replaceFile(path, text));
 }
 
 /** The content of an epoch marker. An earlier release did not record the number of writers. */

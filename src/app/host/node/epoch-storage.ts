@@ -1,7 +1,6 @@
 import type { Digest } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { MirrorState, MirrorView } from "../../../core/mirror/index.ts";
-import { StorageError } from "../../../io/ports/index.ts";
 import { Notifier } from "../../shared/async/index.ts";
 import { EpochDiscovery } from "../committee/index.ts";
 import { ContentFetcher, LargeIntake, RetryingTasks } from "../content/index.ts";
@@ -17,6 +16,7 @@ import type { HostContext } from "./host-context.ts";
 import { openCopies } from "./open-copies.ts";
 import { outageRule } from "./outage.ts";
 import { SkipKeeper } from "./skip-keeper.ts";
+import { terminateHost } from "./terminate.ts";
 
 /** What a host stores, fetches and serves in one epoch, whatever its role is. */
 export interface EpochStorage {
@@ -239,17 +239,6 @@ function formerWriters(network: Network, leaf: number | undefined): readonly str
     ({ parent } = parent.network);
   }
   return urls;
-}
-
-async function terminateHost(
-  error: unknown,
-  { store, fatal }: { readonly store: HostStore; readonly fatal: (error: unknown) => void },
-): Promise<void> {
-  // These imply nothing about the write-ahead log and the guard, which decide whether this host may sign.
-  const harmless = ["STORAGE_STATE_CORRUPT", "DISK_FULL"];
-  if (error instanceof StorageError && !harmless.includes(error.code))
-    await store.markFailed(error.message);
-  fatal(error);
 }
 
 const upstreamList = ({ upstream }: RoleView): readonly string[] =>

@@ -1,6 +1,7 @@
 import { CodedError, defined } from "../../../core/base/index.ts";
 import type { Submission } from "../../../core/consensus/index.ts";
 import { signatureLibrary } from "../../../io/signatures/index.ts";
+import { isAbandonedWrite } from "../../../io/storage/index.ts";
 import { LocalHostFiles } from "../../client/verify/index.ts";
 import type { HostStatus } from "../../shared/api/index.ts";
 import { type Service, Supervisor } from "../../shared/async/index.ts";
@@ -71,6 +72,7 @@ class Host {
   /** Whether the end of an epoch was reported and is not handled yet. */
   #isAdvanceDue = false;
   #isStopped = false;
+  #isStoreClosed = false;
   #localUrl: () => string = () => "";
   /**
    * The start of the current epoch's services. If that epoch turns out to be over, the host leaves it only after they
@@ -132,7 +134,10 @@ class Host {
         start: async () => {
           this.#epoch = await this.#open();
         },
-        stop: () => this.#store?.close(),
+        stop: () => {
+          this.#isStoreClosed = true;
+          return this.#store?.close();
+        },
       },
       registers,
       this.#context.disk,
@@ -219,6 +224,9 @@ class Host {
   }
 
   #fatal(error: unknown): void {
+    // The stop itself causes these errors: it cancels writes that wait for space, and closes the store under late work.
+    if (this.#isStoreClosed || (this.#isStopped && isAbandonedWrite(error)))
+      return this.#context.log.debug({ reason: String(error) }, "the stop has cancelled some work");
     this.#context.log.error({ reason: String(error) }, "the host cannot continue");
     this.#reportFailure(error instanceof Error ? error : new CodedError("INTERNAL", String(error)));
   }

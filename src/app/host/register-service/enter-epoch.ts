@@ -78,6 +78,7 @@ export async function enterWithStore(
         new StorageError(
           "STORAGE_WRITE_FAILED",
           `cannot record the new store of registers; make the keys directory writable: ${error.message}`,
+          { cause: error },
         ),
       );
       throw error;

@@ -1,6 +1,7 @@
 import pc from "picocolors";
 import { pino } from "pino";
 import { invisibleCharacter } from "../../../core/base/index.ts";
+import { writeToStderr } from "./stderr-sink.ts";
 
 /** Structured log lines on standard error. */
 export interface Log {
@@ -20,18 +21,10 @@ export interface LogSettings {
 /** Opens a logger that tags each line with the host's name. */
 export function openLog({ level, format }: LogSettings, name: string): Log {
   const { stderr } = process;
-  // Writes are asynchronous, because a paused terminal would otherwise block the host.
-  const output = pino.destination({ fd: 2, sync: false });
-  output.on("error", (error: NodeJS.ErrnoException) => {
-    if (error.code !== "EIO" && error.code !== "EPIPE") throw error;
-    // The terminal or pipe was closed. The host continues without a log.
-    const ignore = (): boolean => true;
-    Object.assign(output, { write: ignore, flush: ignore, flushSync: ignore, end: ignore });
-  });
   const isText = format === "text" || (format === "auto" && stderr.isTTY);
-  if (!isText) return pino({ level, base: { name } }, output);
+  if (!isText) return pino({ level, base: { name } }, { write: writeToStderr });
   const hasColours = stderr.isTTY && stderr.hasColors();
-  const write = (line: string): void => void output.write(formatLogLine(line, hasColours));
+  const write = (line: string): void => writeToStderr(formatLogLine(line, hasColours));
   return pino({ level, base: { name } }, { write });
 }
 
