@@ -1,7 +1,7 @@
 import { loadConfig } from "../../app/host/config/index.ts";
 import type { HostPorts, RunningNode } from "../../app/host/node/index.ts";
 import { deferOptimisationInReader } from "../cold-code.ts";
-import { exitCodeOf, printStderr } from "../lib/output.ts";
+import { exitCodeOf, printStderr, surviveOutputErrors } from "../lib/output.ts";
 import { surviveHangup } from "./hangup.ts";
 import { tuneHeapGrowth } from "./heap-growth.ts";
 
@@ -16,6 +16,7 @@ type Task = (node: RunningNode) => Promise<void>;
  */
 export async function runHost(home: string, task: Task = async () => undefined): Promise<void> {
   surviveHangup();
+  surviveOutputErrors();
   // Before the first wait: `smalti serve` ignores these signals otherwise.
   const stop = new Promise<undefined>((done) => {
     process.once("SIGTERM", () => done(undefined));
@@ -25,10 +26,12 @@ export async function runHost(home: string, task: Task = async () => undefined):
     await runUntil(stop, home, task);
   } catch (error) {
     const { reportFailure } = await import("../failure.ts");
+    await whenLogIdle();
     process.exitCode = await reportFailure(error);
   }
   // Work for clients that have gone, such as queued requests to writers, could keep the process alive for hours.
-  setTimeout(() => process.exit(), exitDelayMs).unref();
+  setTimeout(() => void whenLogIdle().then(() => process.exit()), exitDelayMs).unref();
+  await whenLogIdle();
 }
 
 /** Ends the process at once if the host fails before `stop`. Rejects if its start, its stop or the task fails. */
@@ -56,10 +59,17 @@ async function runUntil(stop: Promise<undefined>, home: string, task: Task): Pro
       if (late === undefined || late instanceof SplitReachedError) return;
       throw late;
     }
+    await whenLogIdle();
     printStderr(`smalti: ${failure.message}`);
     if (failure instanceof SplitReachedError) await node.stop();
   } while (failure instanceof SplitReachedError);
   process.exit(exitCodeOf(failure));
+}
+
+/** Waits for the log's write in flight, which a message or an exit would overtake. */
+async function whenLogIdle(): Promise<void> {
+  const { whenStderrIdle } = await import("../../app/host/telemetry/index.ts");
+  await whenStderrIdle();
 }
 
 /**

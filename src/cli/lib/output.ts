@@ -13,6 +13,11 @@ const pieceLength = 65_536;
 
 export type Format = "table" | "json";
 
+/** Keeps a server running if its standard output is closed or full. Other commands end then. */
+export function surviveOutputErrors(): void {
+  process.stdout.removeAllListeners("error").on("error", () => undefined);
+}
+
 /** Prints a line of a command's result on standard output. */
 export function printLine(text: string): void {
   write(process.stdout, text);

@@ -102,8 +102,6 @@ async function serve(
   )
     throw new ConfigError("USAGE", "--quiet-time needs --watch, and takes 1s to 1d");
   const prepared = await prepareHome(home, tree, options);
-  // The host outlives its terminal, and the reader of its output.
-  process.stdout.removeAllListeners("error").on("error", () => undefined);
   // An interrupted publication raises its signal again, which must not kill the host while it closes its files.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
   await runHost(home, (node) => publishThrough(node, prepared, { directory, tree, options }));

@@ -20,7 +20,7 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { loadLogWitnessFlag, logWitnessOption } from "../lib/log-witness-flag.ts";
-import { printEvent, printLine, printStderr } from "../lib/output.ts";
+import { printEvent, printLine, printStderr, surviveOutputErrors } from "../lib/output.ts";
 import { type CacheFlags, cacheOptions, withCacheFlags } from "./light-cache-flags.ts";
 import { trustLink } from "./link-trust.ts";
 import { openLinkTarget } from "./open-target.ts";
@@ -136,6 +136,7 @@ async function openAccessLog({
   if (path === undefined) return undefined;
   if (path === "-" && output === "json")
     throw new ConfigError("USAGE", "-o json needs standard output; name a file for --access-log");
+  if (path === "-") surviveOutputErrors();
   const log = new AccessLog({
     path,
     proxies,

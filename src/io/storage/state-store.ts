@@ -111,6 +111,8 @@ export class LmdbStateStore implements StateStore {
   #threadCommit: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #failure: StorageError | undefined;
+  /** Whether a commit has failed in the background, and no caller has got its error yet. */
+  #isFailureUnreported = false;
   /** Whether the last commit found the disk full. Its entries are pending again. */
   #isFull = false;
   /** Consecutive commits that had more than `burst.entries` entries. */
@@ -132,7 +134,7 @@ export class LmdbStateStore implements StateStore {
   }
 
   write(...parts: readonly Iterable<readonly [string, StateValue]>[]): void {
-    if (this.#failure !== undefined) throw this.#failure;
+    this.#throwIfFailed();
     for (const entries of parts) this.#pending.add(entries);
     this.#scheduleCommit();
   }
@@ -146,13 +148,19 @@ export class LmdbStateStore implements StateStore {
       this.#timer ??= setTimeout(() => this.#commitOnTimer(), commitDelayMs);
   }
 
-  /** Commits from the timer. A failure is thrown by the next write. */
+  /** Commits from the timer. A failure is thrown by the next write, or by `close`. */
   #commitOnTimer(): void {
     try {
       this.#commit(this.#burstLength < burst.first ? inlineMax : burst.entries);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
+      this.#isFailureUnreported = true;
     }
+  }
+
+  #throwIfFailed(): void {
+    this.#isFailureUnreported = false;
+    if (this.#failure !== undefined) throw this.#failure;
   }
 
   /**
@@ -224,7 +232,10 @@ export class LmdbStateStore implements StateStore {
           this.#committing = new Overlay();
         },
         (error) => {
-          if (!this.#isOutOfSpace(error)) return void this.#recordFailure(error);
+          if (!this.#isOutOfSpace(error)) {
+            this.#isFailureUnreported = true;
+            return void this.#recordFailure(error);
+          }
           this.#committing.add(this.#pending.entries());
           [this.#pending, this.#committing, this.#isFull] = [this.#committing, new Overlay(), true];
         },
@@ -320,7 +331,7 @@ export class LmdbStateStore implements StateStore {
     for (const untilMs = performance.now() + full.waitMs; ; await sleep(full.pollMs)) {
       if (this.#failure === undefined) this.#commit();
       await this.#threadCommit;
-      if (this.#failure !== undefined) throw this.#failure;
+      this.#throwIfFailed();
       if (!this.#isFull) return;
       if (performance.now() > untilMs) throw this.#fullError();
     }
@@ -355,6 +366,7 @@ export class LmdbStateStore implements StateStore {
   async close(): Promise<void> {
     try {
       await this.#threadCommit;
+      if (this.#isFailureUnreported) this.#throwIfFailed();
       // On a full disk the rest is dropped, as by a crash.
       if (this.#failure === undefined && this.#hasRoom()) await this.#allCommitted();
     } finally {

@@ -285,3 +285,19 @@ describe("state store", () => {
     assert.ok(store.get("a/1"));
   });
 });
+
+for (const [where, count] of [
+  ["on the timer", 0],
+  ["in the thread", 20_000],
+] as const)
+  test(`closing reports a commit that has failed ${where}, if nobody has got the error`, async (t) => {
+    const directory = await mkdtemp(join(tmpdir(), "smalti-state-"));
+    t.after(() => rm(directory, { recursive: true }));
+    const store = await openStateStore(directory);
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    const keys = [...Array.from({ length: count }, (_, i) => `d/${i}`), "d/".padEnd(9000, "x")];
+    store.write(keys.map((key) => [key, new Uint8Array(8)]));
+    t.mock.timers.tick(1000);
+    t.mock.timers.reset();
+    await assert.rejects(store.close(), { code: "STORAGE_WRITE_FAILED" });
+  });

@@ -13,6 +13,7 @@ import { call, exchangeEndpoint, opinionsEndpoint } from "../../../src/app/share
 import { encodeExchange } from "../../../src/core/broadcast/exchange.ts";
 import { noProgress } from "../../../src/core/broadcast/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
+import { editConfig } from "../../support/hosts/edit-config.ts";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
@@ -134,4 +135,17 @@ test("a write that fails during the stop gives exit code 8", async (t) => {
   assert.equal(await writer.exited(), 8, writer.log);
   const report = /smalti: cannot write .*injected EIO \[STORAGE_/;
   await until(() => report.test(writer.log), 10_000, "the writer has named the cause");
+});
+
+test("a host keeps serving after the reader of its access log has gone", async (t) => {
+  const net = await netWithout("w0", t);
+  const writer = net.host("w0");
+  await editConfig(writer.host.home, { http: { access_log: "-" } });
+  await writer.start(["bash", "-c", 'exec "$@" > >(exit)', "bash"]);
+  const isNoticed = async (): Promise<boolean> => {
+    await writer.status();
+    return (await writer.metric("smalti_access_log_dropped_total")) > 0;
+  };
+  await until(isNoticed, 30_000, "the host counts the lost lines");
+  assert.equal(await writer.end(), 0);
 });

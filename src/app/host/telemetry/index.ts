@@ -6,3 +6,4 @@
 
 export { type Log, openLog } from "./log.ts";
 export { createMetrics, type Metrics } from "./metrics.ts";
+export { whenStderrIdle } from "./stderr-sink.ts";

@@ -1,4 +1,5 @@
 import { write, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { hasCode } from "../../../core/base/index.ts";
 
 const stderrFd = 2;
@@ -6,6 +7,8 @@ const stderrFd = 2;
 const pendingBytesMax = 4 * 1024 * 1024;
 /** Interval between attempts to write to a full pipe, milliseconds. */
 const retryMs = 100;
+/** How often and how long {@link whenStderrIdle} checks, milliseconds. */
+const idlePoll = { everyMs: 5, forMs: 1000 };
 /** At its exit, the process waits this long for a reader that takes nothing, milliseconds. */
 const exitStallMsMax = 5000;
 
@@ -17,7 +20,9 @@ class StderrSink {
   /** Bound: `pendingBytesMax`. */
   #pending: Buffer[] = [];
   #pendingBytes = 0;
+  /** Whether a write is in flight, or waits for its retry. */
   #isBusy = false;
+  #isWriting = false;
   /** Whether the last write ended within a line. */
   #isWithinLine = false;
 
@@ -33,6 +38,10 @@ class StderrSink {
     if (!this.#isBusy) this.#writePending();
   }
 
+  get isWriting(): boolean {
+    return this.#isWriting;
+  }
+
   #takePending(): Buffer {
     this.#pendingBytes = 0;
     return Buffer.concat(this.#pending.splice(0));
@@ -42,7 +51,9 @@ class StderrSink {
     const bytes = this.#takePending();
     this.#isBusy = bytes.length > 0;
     if (!this.#isBusy) return;
+    this.#isWriting = true;
     write(stderrFd, bytes, (error, written) => {
+      this.#isWriting = false;
       if (error !== null && !hasCode(error, "EAGAIN")) {
         this.#takePending();
         this.#isBusy = false;
@@ -77,4 +88,13 @@ let sink: StderrSink | undefined;
 export function writeToStderr(line: string): void {
   sink ??= new StderrSink();
   sink.write(line);
+}
+
+/**
+ * Resolves once no write is in flight, or after a second. Await it right before `process.exit`, which writes the other
+ * lines, but would cut off or overtake that write.
+ */
+export async function whenStderrIdle(): Promise<void> {
+  const untilMs = performance.now() + idlePoll.forMs;
+  while (sink?.isWriting && performance.now() < untilMs) await sleep(idlePoll.everyMs);
 }
