@@ -13,9 +13,10 @@ const pieceLength = 65_536;
 
 export type Format = "table" | "json";
 
-/** Keeps a server running if its standard output is closed or full. Other commands end then. */
+/** Keeps a server running if its terminal or pipe is closed, or its file is full. Other commands end then. */
 export function surviveOutputErrors(): void {
   process.stdout.removeAllListeners("error").on("error", () => undefined);
+  process.stderr.on("error", () => undefined);
 }
 
 /** Prints a line of a command's result on standard output. */

@@ -136,7 +136,7 @@ async function openAccessLog({
   if (path === undefined) return undefined;
   if (path === "-" && output === "json")
     throw new ConfigError("USAGE", "-o json needs standard output; name a file for --access-log");
-  if (path === "-") surviveOutputErrors();
+  surviveOutputErrors();
   const log = new AccessLog({
     path,
     proxies,

@@ -128,7 +128,6 @@ export interface StateStore {
   flushed(): Promise<void>;
   /** Takes a snapshot. Nothing may be written until it resolves. */
   frozen(): Promise<FrozenState>;
-  /** Rejects, although it closes the store, with a failure that no caller has got yet. */
   close(): Promise<void>;
 }
 

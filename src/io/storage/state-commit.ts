@@ -1,3 +1,4 @@
+import type { StorageError } from "../ports/index.ts";
 import { type Manifest, manifestId, spaceOf } from "./runs/run-format.ts";
 import { type RunLayout, RunTransaction } from "./runs/run-transaction.ts";
 import type { RunEntry } from "./runs/sorted-table.ts";
@@ -13,6 +14,8 @@ export interface StateStoreOptions {
     /** Number of entries up to which a store has no runs. */
     readonly directEntriesMax: number;
   };
+  /** Is told at once if a commit fails other than for lack of space. Nobody may be waiting for that commit. */
+  readonly onFailure?: (error: StorageError) => void;
 }
 
 const defaultLayout: NonNullable<StateStoreOptions["layout"]> = {

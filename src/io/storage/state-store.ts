@@ -111,8 +111,6 @@ export class LmdbStateStore implements StateStore {
   #threadCommit: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #failure: StorageError | undefined;
-  /** Whether a commit has failed in the background, and no caller has got its error yet. */
-  #isFailureUnreported = false;
   /** Whether the last commit found the disk full. Its entries are pending again. */
   #isFull = false;
   /** Consecutive commits that had more than `burst.entries` entries. */
@@ -134,7 +132,7 @@ export class LmdbStateStore implements StateStore {
   }
 
   write(...parts: readonly Iterable<readonly [string, StateValue]>[]): void {
-    this.#throwIfFailed();
+    if (this.#failure !== undefined) throw this.#failure;
     for (const entries of parts) this.#pending.add(entries);
     this.#scheduleCommit();
   }
@@ -148,19 +146,13 @@ export class LmdbStateStore implements StateStore {
       this.#timer ??= setTimeout(() => this.#commitOnTimer(), commitDelayMs);
   }
 
-  /** Commits from the timer. A failure is thrown by the next write, or by `close`. */
+  /** Commits from the timer. A failure is thrown by the next write. */
   #commitOnTimer(): void {
     try {
       this.#commit(this.#burstLength < burst.first ? inlineMax : burst.entries);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
-      this.#isFailureUnreported = true;
     }
-  }
-
-  #throwIfFailed(): void {
-    this.#isFailureUnreported = false;
-    if (this.#failure !== undefined) throw this.#failure;
   }
 
   /**
@@ -232,10 +224,7 @@ export class LmdbStateStore implements StateStore {
           this.#committing = new Overlay();
         },
         (error) => {
-          if (!this.#isOutOfSpace(error)) {
-            this.#isFailureUnreported = true;
-            return void this.#recordFailure(error);
-          }
+          if (!this.#isOutOfSpace(error)) return void this.#recordFailure(error);
           this.#committing.add(this.#pending.entries());
           [this.#pending, this.#committing, this.#isFull] = [this.#committing, new Overlay(), true];
         },
@@ -255,6 +244,7 @@ export class LmdbStateStore implements StateStore {
       `cannot write ${this.#directory}: ${reason}`,
       { cause: error },
     );
+    this.#options.onFailure?.(this.#failure);
     return this.#failure;
   }
 
@@ -331,7 +321,7 @@ export class LmdbStateStore implements StateStore {
     for (const untilMs = performance.now() + full.waitMs; ; await sleep(full.pollMs)) {
       if (this.#failure === undefined) this.#commit();
       await this.#threadCommit;
-      this.#throwIfFailed();
+      if (this.#failure !== undefined) throw this.#failure;
       if (!this.#isFull) return;
       if (performance.now() > untilMs) throw this.#fullError();
     }
@@ -365,10 +355,10 @@ export class LmdbStateStore implements StateStore {
 
   async close(): Promise<void> {
     try {
+      const wasIntact = this.#failure === undefined;
       await this.#threadCommit;
-      if (this.#isFailureUnreported) this.#throwIfFailed();
       // On a full disk the rest is dropped, as by a crash.
-      if (this.#failure === undefined && this.#hasRoom()) await this.#allCommitted();
+      if (wasIntact && this.#hasRoom()) await this.#allCommitted();
     } finally {
       this.#failure ??= this.#isFull ? this.#fullError() : undefined;
       clearTimeout(this.#timer);

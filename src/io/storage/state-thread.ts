@@ -53,7 +53,11 @@ export class WritingThread {
 
   #start(): Worker {
     const thread = new Worker(new URL("./state-writer.js", import.meta.url), {
-      workerData: { directory: this.#directory, options: this.#options },
+      // A function cannot be sent to a thread.
+      workerData: {
+        directory: this.#directory,
+        options: { ...this.#options, onFailure: undefined },
+      },
       execArgv: [],
       // Nearly everything that it allocates either lives until the commit or dies immediately.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },

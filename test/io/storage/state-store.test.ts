@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, test } from "node:test";
+import { afterEach, beforeEach, describe, type TestContext, test } from "node:test";
 import fc from "fast-check";
 import { open } from "lmdb";
 import type { Digest } from "../../../src/core/base/index.ts";
@@ -286,18 +286,29 @@ describe("state store", () => {
   });
 });
 
-for (const [where, count] of [
-  ["on the timer", 0],
-  ["in the thread", 20_000],
-] as const)
-  test(`closing reports a commit that has failed ${where}, if nobody has got the error`, async (t) => {
+describe("a commit that fails in the background", () => {
+  async function failing(t: TestContext, count: number) {
     const directory = await mkdtemp(join(tmpdir(), "smalti-state-"));
     t.after(() => rm(directory, { recursive: true }));
-    const store = await openStateStore(directory);
+    const codes: string[] = [];
+    const store = await openStateStore(directory, { onFailure: ({ code }) => codes.push(code) });
     t.mock.timers.enable({ apis: ["setTimeout"] });
     const keys = [...Array.from({ length: count }, (_, i) => `d/${i}`), "d/".padEnd(9000, "x")];
     store.write(keys.map((key) => [key, new Uint8Array(8)]));
     t.mock.timers.tick(1000);
     t.mock.timers.reset();
-    await assert.rejects(store.close(), { code: "STORAGE_WRITE_FAILED" });
+    return { store, codes };
+  }
+
+  test("on the timer is reported at once", async (t) => {
+    const { store, codes } = await failing(t, 0);
+    assert.deepEqual(codes, ["STORAGE_WRITE_FAILED"]);
+    await store.close();
   });
+
+  test("in the thread is reported, also by a close that waits for it", async (t) => {
+    const { store, codes } = await failing(t, 20_000);
+    await assert.rejects(store.close(), { code: "STORAGE_WRITE_FAILED" });
+    assert.deepEqual(codes, ["STORAGE_WRITE_FAILED"]);
+  });
+});

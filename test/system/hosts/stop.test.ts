@@ -10,9 +10,11 @@ import { homeOf } from "../../../src/app/host/config/index.ts";
 import { defaultPorts, type HostPorts } from "../../../src/app/host/node/host-ports.ts";
 import { startNodeWithPorts } from "../../../src/app/host/node/index.ts";
 import { call, exchangeEndpoint, opinionsEndpoint } from "../../../src/app/shared/api/index.ts";
+import { codeOf } from "../../../src/core/base/index.ts";
 import { encodeExchange } from "../../../src/core/broadcast/exchange.ts";
 import { noProgress } from "../../../src/core/broadcast/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
+import type { StateStore } from "../../../src/io/ports/index.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
@@ -148,4 +150,27 @@ test("a host keeps serving after the reader of its access log has gone", async (
   };
   await until(isNoticed, 30_000, "the host counts the lost lines");
   assert.equal(await writer.end(), 0);
+});
+
+test("a failed commit of the state ends the host, even if its caller ignores the error", async (t) => {
+  const net = await netWithout("w0", t);
+  const stores: StateStore[] = [];
+  const openState: HostPorts["openState"] = async (directory, options) => {
+    const store = await defaultPorts.openState(directory, options);
+    stores.push(store);
+    return store;
+  };
+  const node = await startNodeWithPorts(net.host("w0").host.home, { ...defaultPorts, openState });
+  let failure: unknown;
+  void node.failed.then((error) => {
+    failure = error;
+  });
+  try {
+    // The store refuses keys of more than about 2 kB.
+    stores[0]?.write([["d/".padEnd(9000, "x"), new Uint8Array(1)]]);
+    await stores[0]?.flushed().catch(() => undefined);
+  } finally {
+    await node.stop();
+  }
+  assert.equal(codeOf(failure), "STORAGE_WRITE_FAILED");
 });

@@ -180,13 +180,16 @@ export interface StoreTransition {
    * closed.
    */
   readonly onStore: (store: HostStore | undefined) => void;
+  /** Receives the error of a commit of the state, whichever work has caused that commit. */
+  readonly onStateFailure: (error: unknown) => void;
 }
 
 /** Opens the store for the next epoch, or reopens `previous`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
 export async function openEpochStore(
   host: HostContext,
-  { previous, onStore }: StoreTransition,
+  transition: StoreTransition,
 ): Promise<OpenedEpochStore> {
+  const { previous, onStore, onStateFailure: onFailure } = transition;
   const { config, home, genesis: genesisNetwork, nodeKey, verifier, isJoining } = host;
   const positionInputs = {
     chosen: genesisNetwork,
@@ -214,12 +217,12 @@ export async function openEpochStore(
     (await hasTooFewPeers({ ...host, key: nodeKey.publicKey }, genesisNetwork));
   const openFirst = (): ReturnType<typeof openHostStore> => {
     const local = localStorageBackend({ ...blobs, onError, onRecovery });
-    const backend = {
+    const backend: StorageBackend = {
       ...local,
       isIrreplaceable,
       files: host.pinnedData.guard(local.files),
       vitalFiles: host.pinnedData.guard(host.reserve.files),
-      openState: host.openState,
+      openState: (path, options) => host.openState(path, { ...options, onFailure }),
       keysDirectory: home.keysDirectory,
     };
     return openHostStore(home.dataDirectory, backend, guardName);
@@ -234,7 +237,7 @@ export async function openEpochStore(
   host.reserve.disposables = store.blobs.space;
   if (previous === undefined) await store.skips.restore();
   if (await rebuild(host, store, genesisNetwork))
-    return openEpochStore(host, { previous: store, onStore });
+    return openEpochStore(host, { ...transition, previous: store });
   checkRole({ ...positionInputs, state: store.state }, { isJoining });
   const { newest } = position;
   const snapshot = unfinishedTransfer(store.state);
@@ -242,7 +245,7 @@ export async function openEpochStore(
     host.log.info({ epoch: snapshot.epoch }, "beginning with a snapshot of the state");
     await installSnapshot(store, { snapshot, newest });
   } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, position };
-  return openEpochStore(host, { previous: store, onStore });
+  return openEpochStore(host, { ...transition, previous: store });
 }
 
 /** Rebuilds a state that was lost after the first epoch, and logs the result. Returns whether it rebuilt the state. */

@@ -73,6 +73,8 @@ class Host {
   #isAdvanceDue = false;
   #isStopped = false;
   #isStoreClosed = false;
+  /** The report of a failed commit of the state. */
+  #terminating: Promise<void> | undefined;
   #localUrl: () => string = () => "";
   /**
    * The start of the current epoch's services. If that epoch turns out to be over, the host leaves it only after they
@@ -134,9 +136,10 @@ class Host {
         start: async () => {
           this.#epoch = await this.#open();
         },
-        stop: () => {
+        stop: async () => {
+          await this.#terminating;
           this.#isStoreClosed = true;
-          return this.#store?.close();
+          await this.#store?.close();
         },
       },
       registers,
@@ -200,6 +203,7 @@ class Host {
       onStore: (store) => {
         this.#store = store;
       },
+      onStateFailure: (error) => this.#onStateFailure(error),
     });
   }
 
@@ -221,6 +225,11 @@ class Host {
       .catch((error: unknown) =>
         log.info({ reason: String(error) }, "cannot record the committee for commands"),
       );
+  }
+
+  #onStateFailure(error: unknown): void {
+    if (this.#epoch === undefined || this.#isStoreClosed) this.#fatal(error);
+    else this.#terminating ??= this.#epoch.storage.terminate(error);
   }
 
   #fatal(error: unknown): void {

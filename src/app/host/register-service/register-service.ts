@@ -131,7 +131,7 @@ export class RegisterService implements Service {
 
   async #open({ verifier, nodeKey }: RegisterDeps, directory: string): Promise<RegisterReplica> {
     const deps = (): RegisterDeps => defined(this.#deps, "the host is in an epoch");
-    const store = await this.#openState(directory);
+    const store = await this.#openState(directory, { onFailure: (error) => deps().fatal(error) });
     this.#store = store;
     this.#timer = setInterval(() => this.#removeIfTransferred(), removalCheckEveryMs);
     this.#timer.unref();
