@@ -14,7 +14,7 @@ export interface StateStoreOptions {
     /** Number of entries up to which a store has no runs. */
     readonly directEntriesMax: number;
   };
-  /** Is told at once if a commit fails other than for lack of space. Nobody may be waiting for that commit. */
+  /** Is told at once if a commit of the open store fails other than for lack of space. It may have no caller. */
   readonly onFailure?: (error: StorageError) => void;
 }
 

@@ -111,6 +111,7 @@ export class LmdbStateStore implements StateStore {
   #threadCommit: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #failure: StorageError | undefined;
+  #isClosed = false;
   /** Whether the last commit found the disk full. Its entries are pending again. */
   #isFull = false;
   /** Consecutive commits that had more than `burst.entries` entries. */
@@ -244,7 +245,7 @@ export class LmdbStateStore implements StateStore {
       `cannot write ${this.#directory}: ${reason}`,
       { cause: error },
     );
-    this.#options.onFailure?.(this.#failure);
+    if (!this.#isClosed) this.#options.onFailure?.(this.#failure);
     return this.#failure;
   }
 
@@ -360,6 +361,7 @@ export class LmdbStateStore implements StateStore {
       // On a full disk the rest is dropped, as by a crash.
       if (wasIntact && this.#hasRoom()) await this.#allCommitted();
     } finally {
+      this.#isClosed = true;
       this.#failure ??= this.#isFull ? this.#fullError() : undefined;
       clearTimeout(this.#timer);
       await this.#writer.end();

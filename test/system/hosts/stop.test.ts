@@ -10,7 +10,7 @@ import { homeOf } from "../../../src/app/host/config/index.ts";
 import { defaultPorts, type HostPorts } from "../../../src/app/host/node/host-ports.ts";
 import { startNodeWithPorts } from "../../../src/app/host/node/index.ts";
 import { call, exchangeEndpoint, opinionsEndpoint } from "../../../src/app/shared/api/index.ts";
-import { codeOf } from "../../../src/core/base/index.ts";
+import { codeOf, defined } from "../../../src/core/base/index.ts";
 import { encodeExchange } from "../../../src/core/broadcast/exchange.ts";
 import { noProgress } from "../../../src/core/broadcast/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
@@ -152,25 +152,26 @@ test("a host keeps serving after the reader of its access log has gone", async (
   assert.equal(await writer.end(), 0);
 });
 
-test("a failed commit of the state ends the host, even if its caller ignores the error", async (t) => {
-  const net = await netWithout("w0", t);
-  const stores: StateStore[] = [];
-  const openState: HostPorts["openState"] = async (directory, options) => {
-    const store = await defaultPorts.openState(directory, options);
-    stores.push(store);
-    return store;
-  };
-  const node = await startNodeWithPorts(net.host("w0").host.home, { ...defaultPorts, openState });
-  let failure: unknown;
-  void node.failed.then((error) => {
-    failure = error;
-  });
-  try {
-    // The store refuses keys of more than about 2 kB.
-    stores[0]?.write([["d/".padEnd(9000, "x"), new Uint8Array(1)]]);
-    await stores[0]?.flushed().catch(() => undefined);
-  } finally {
+/** Lets a commit fail, and ignores the error. The store refuses keys of more than about 2 kB. */
+async function failCommit(store: StateStore): Promise<void> {
+  store.write([["d/".padEnd(9000, "x"), new Uint8Array(1)]]);
+  await store.flushed().catch(() => undefined);
+}
+
+for (const when of ["runs", "closes its store"])
+  test(`a commit of the state that fails while the host ${when} is reported`, async (t) => {
+    const net = await netWithout("r0", t);
+    const stores: StateStore[] = [];
+    const openState: HostPorts["openState"] = async (directory, options) => {
+      const store = await defaultPorts.openState(directory, options);
+      stores.push(store);
+      return store;
+    };
+    const node = await startNodeWithPorts(net.host("r0").host.home, { ...defaultPorts, openState });
+    const store = defined(stores.at(-1), "the host has a store");
+    const close = store.close.bind(store);
+    if (when === "runs") await failCommit(store);
+    else store.close = () => failCommit(store).then(close);
     await node.stop();
-  }
-  assert.equal(codeOf(failure), "STORAGE_WRITE_FAILED");
-});
+    assert.equal(codeOf(await Promise.race([node.failed, undefined])), "STORAGE_WRITE_FAILED");
+  });

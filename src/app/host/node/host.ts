@@ -18,6 +18,7 @@ import { leaveEpoch, rememberSplit } from "./epoch-storage.ts";
 import { type HostContext, openHostContext } from "./host-context.ts";
 import { defaultPorts, type HostPorts } from "./host-ports.ts";
 import type { EpochHost } from "./roles/roles.ts";
+import { terminateHost } from "./terminate.ts";
 import { trafficService } from "./traffic.ts";
 
 /** A running host. */
@@ -227,15 +228,21 @@ class Host {
       );
   }
 
+  /** A stop never causes such a failure, so it counts at any time. */
   #onStateFailure(error: unknown): void {
-    if (this.#epoch === undefined || this.#isStoreClosed) this.#fatal(error);
-    else this.#terminating ??= this.#epoch.storage.terminate(error);
+    const store = this.#epoch?.storage.store;
+    if (store === undefined || this.#isStoreClosed) return this.#fail(error);
+    this.#terminating ??= terminateHost(error, { store, fatal: () => this.#fail(error) });
   }
 
   #fatal(error: unknown): void {
     // The stop itself causes these errors: it cancels writes that wait for space, and closes the store under late work.
     if (this.#isStoreClosed || (this.#isStopped && isAbandonedWrite(error)))
-      return this.#context.log.debug({ reason: String(error) }, "the stop has cancelled some work");
+      this.#context.log.debug({ reason: String(error) }, "the stop has cancelled some work");
+    else this.#fail(error);
+  }
+
+  #fail(error: unknown): void {
     this.#context.log.error({ reason: String(error) }, "the host cannot continue");
     this.#reportFailure(error instanceof Error ? error : new CodedError("INTERNAL", String(error)));
   }
