@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdir } from "node:fs/promises";
 import { type ClientRequest, get } from "node:http";
@@ -15,6 +16,8 @@ import { encodeExchange } from "../../../src/core/broadcast/exchange.ts";
 import { noProgress } from "../../../src/core/broadcast/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import type { StateStore } from "../../../src/io/ports/index.ts";
+import { endChild, endsWithUs } from "../../support/children.ts";
+import { main } from "../../support/cli.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
@@ -150,6 +153,27 @@ test("a host keeps serving after the reader of its access log has gone", async (
   };
   await until(isNoticed, 30_000, "the host counts the lost lines");
   assert.equal(await writer.end(), 0);
+});
+
+test("light keeps serving after the reader of its access log has gone", async (t) => {
+  const net = await netWithout("r0", t);
+  await publishText(net, { tree: "t", name: "a", text: "a" });
+  const flags = ["--home", net.directory, "--state", join(net.directory, "light")];
+  const args = [main, "light", ...flags, "--listen", "127.0.0.1:0", "--access-log", "-"];
+  const light = endsWithUs(spawn(process.execPath, args));
+  t.after(() => endChild(light, "SIGTERM"));
+  let output = "";
+  for (const stream of [light.stdout, light.stderr])
+    stream.on("data", (piece) => {
+      output += piece;
+    });
+  const address = (): string | undefined => /ready.*?(http:\S+:\d+)/.exec(output)?.[1];
+  await until(() => address() !== undefined, 60_000, "light listens");
+  const read = async (): Promise<string> => (await fetch(`${address()}/t/a`)).text();
+  light.stdout.destroy();
+  await read();
+  await until(() => output.includes("loses lines"), 30_000, "light warns");
+  assert.equal(await read(), "a");
 });
 
 /** Lets a commit fail, and ignores the error. The store refuses keys of more than about 2 kB. */
