@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import type { Ecosystem, Got } from "../support/clients/ecosystem.ts";
+import type { Ecosystem, Got, TimeLimit } from "../support/clients/ecosystem.ts";
 import { ecosystems } from "../support/clients/ecosystems.ts";
 import { LightProcess } from "../support/hosts/light.ts";
 import { type Net, startNet } from "../support/hosts/net.ts";
@@ -25,6 +25,8 @@ const faults: readonly MirrorFault[] = isLong
   : isQuick
     ? ["corrupt"]
     : ["honest", "corrupt"];
+/** Some clients would wait for the slow mirror for days. */
+const slowLimit: TimeLimit = { timeoutMs: 12_000 };
 const common = ["curl", "git", "apt", "npm"];
 const when = (tree: string, { tools }: Ecosystem): { readonly skip?: string } =>
   common.includes(tree) ? needing(...tools) : whenAll;
@@ -71,10 +73,15 @@ describe("real, unmodified clients", () => {
     await rm(work, { recursive: true, force: true });
   });
 
-  async function fetched(tree: string, ecosystem: Ecosystem, base: string): Promise<Got> {
+  async function fetched(
+    tree: string,
+    ecosystem: Ecosystem,
+    base: string,
+    limit?: TimeLimit,
+  ): Promise<Got> {
     const into = await mkdtemp(join(work, tree, "into-"));
     // OCI clients add /v2/ themselves.
-    return ecosystem.fetch(tree === "v2" ? base : `${base}/${tree}`, into);
+    return ecosystem.fetch(tree === "v2" ? base : `${base}/${tree}`, into, limit);
   }
 
   /** Tries up to three times, because a client may time out on a busy machine. */
@@ -91,10 +98,11 @@ describe("real, unmodified clients", () => {
       const one = async (fault: MirrorFault): Promise<void> => {
         const [mirror, light] = [mirrors.get(fault), lights.get(fault)];
         assert.ok(mirror && light);
-        const directly = fault === "honest" ? got : fetched;
+        const directly: typeof fetched = fault === "honest" ? got : fetched;
+        const limit = fault === "slow" ? slowLimit : undefined;
         // Only the table needs to know what a client does with wrong bytes.
         const isAsked = isLong || fault !== "corrupt";
-        const direct = isAsked ? await directly(tree, ecosystem, mirror.url) : "refused";
+        const direct = isAsked ? await directly(tree, ecosystem, mirror.url, limit) : "refused";
         const isThrough = isLong || fault !== "honest";
         row[fault] = {
           direct,
@@ -169,7 +177,7 @@ Each archive has two generations, and every client requests the newest. Its mirr
 - *slow* sends one byte a second.
 - *dead* does not listen.
 
-"Refused" means that the client reported an error. In the last column, the client uses \`smalti light\` with the faulty mirror and an honest one.
+"Refused" means that the client reported an error, or had not finished with the slow mirror after ${slowLimit.timeoutMs / 1000} seconds. In the last column, the client uses \`smalti light\` with the faulty mirror and an honest one.
 
 | ${head.join(" | ")} |
 |${head.map(() => "---").join("|")}|

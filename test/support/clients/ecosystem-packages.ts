@@ -2,7 +2,7 @@ import { mkdir, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { runTool } from "../tools.ts";
-import { contentOf, type Ecosystem, must, put, quick, readIf, sha, told } from "./ecosystem.ts";
+import { contentOf, type Ecosystem, must, put, readIf, sha, told } from "./ecosystem.ts";
 import { type GoModule, goModule, putSumdb, sumdbKey } from "./go-sumdb.ts";
 
 /** Stores files uncompressed, so that an archive altered in transit can still be unpacked. */
@@ -43,7 +43,7 @@ export const npm: Ecosystem = {
       JSON.stringify({ name: manifest.name, "dist-tags": { latest }, versions }),
     );
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const args = ["install", "@demo/thing", "--registry", `${url}/`, "--prefix", into];
     const calm = [
       "--no-audit",
@@ -55,7 +55,7 @@ export const npm: Ecosystem = {
       "8000",
     ];
     const { code } = await runTool("npm", [...args, ...calm, "--cache", join(into, "cache")], {
-      ...quick,
+      ...limit,
       cwd: into,
     });
     return code === 0
@@ -96,7 +96,7 @@ export const pip = (hasHashes: boolean): Ecosystem => ({
       `<!DOCTYPE html><html><body>\n${links.join("\n")}\n</body></html>\n`,
     );
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const args = [
       "download",
       "demo",
@@ -111,7 +111,7 @@ export const pip = (hasHashes: boolean): Ecosystem => ({
     const { code } = await runTool(
       "pip",
       [...args, "--index-url", `${url}/simple/`, "-d", into],
-      quick,
+      limit,
     );
     if (code !== 0) return "refused";
     for (const generation of [2, 1]) {
@@ -147,7 +147,7 @@ export const go: Ecosystem = {
       modules.push(await goModule("example.com/demo", `v1.${i}.0`, join(tree, "..", `go-${i}`)));
     await putSumdb(tree, modules);
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const env = {
       ...process.env,
       GOPROXY: url,
@@ -161,7 +161,7 @@ export const go: Ecosystem = {
     };
     await put(join(into, "m", "go.mod"), "module example.com/m\n");
     const { code } = await runTool("go", ["get", "example.com/demo@latest"], {
-      ...quick,
+      ...limit,
       env,
       cwd: join(into, "m"),
     });
@@ -182,13 +182,13 @@ export const pnpm: Ecosystem = {
   ...npm,
   name: "pnpm",
   lines: "pnpm add @demo/thing --registry URL/pnpm/",
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     await put(join(into, "package.json"), "{}");
     const places = ["--store-dir", join(into, "store")];
     const calm = ["--fetch-retries", "0", "--fetch-timeout", "8000", "--ignore-scripts"];
     const args = ["add", "@demo/thing", "--registry", `${url}/`, ...places, ...calm];
     const env = { ...process.env, XDG_STATE_HOME: into, XDG_CACHE_HOME: into, CI: "true" };
-    const { code } = await runTool(binOf("pnpm"), args, { ...quick, cwd: into, env });
+    const { code } = await runTool(binOf("pnpm"), args, { ...limit, cwd: into, env });
     return code === 0
       ? told(await readIf(join(into, "node_modules/@demo/thing/file.bin")), "npm")
       : "refused";
@@ -200,12 +200,12 @@ export const yarn: Ecosystem = {
   ...npm,
   name: "yarn",
   lines: "yarn add @demo/thing --registry URL/npm/",
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     await put(join(into, "package.json"), "{}");
     const calm = ["--ignore-scripts", "--non-interactive", "--cache-folder", join(into, "cache")];
     const args = ["add", "@demo/thing", "--registry", `${url}/`, ...calm];
     const env = { ...process.env, HOME: into };
-    const { code } = await runTool(binOf("yarn"), args, { ...quick, cwd: into, env });
+    const { code } = await runTool(binOf("yarn"), args, { ...limit, cwd: into, env });
     return code === 0
       ? told(await readIf(join(into, "node_modules/@demo/thing/file.bin")), "npm")
       : "refused";
@@ -244,7 +244,7 @@ export const cargo: Ecosystem = {
     await put(index, `${before}${JSON.stringify(line)}\n`);
     await put(join(tree, "config.json"), '{"dl":"./crates/{crate}-{version}.crate"}');
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     await put(
       join(into, "Cargo.toml"),
       '[package]\nname = "t"\nversion = "0.1.0"\nedition = "2021"\n[dependencies]\ndemo = { version = "*", registry = "demo" }\n',
@@ -256,7 +256,7 @@ export const cargo: Ecosystem = {
     );
     const home = join(into, "home");
     const env = { ...process.env, CARGO_HOME: home };
-    const { code } = await runTool("cargo", ["fetch", "-q"], { ...quick, cwd: into, env });
+    const { code } = await runTool("cargo", ["fetch", "-q"], { ...limit, cwd: into, env });
     if (code !== 0) return "refused";
     const [registry = ""] = await readdir(join(home, "registry/src")).catch(() => []);
     for (const generation of [2, 1]) {

@@ -1,11 +1,15 @@
 import { createHash } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import { isLong } from "../scope.ts";
 import { runTool, type Tool } from "../tools.ts";
 
 /** The version that a client obtained. */
 export type Got = "new" | "old" | "refused" | "wrong";
+
+/** A client that takes longer is ended, which counts as "refused". */
+export interface TimeLimit {
+  readonly timeoutMs: number;
+}
 
 /** An unmodified client tool, how its archive is made, and how it fetches the newest version. */
 export interface Ecosystem {
@@ -16,7 +20,7 @@ export interface Ecosystem {
   /** Writes the archive of a generation (1 or 2) below `tree`. It may keep the files of the previous one. */
   make(tree: string, generation: 1 | 2): Promise<void>;
   /** Fetches the newest version through `url` into an empty directory. */
-  fetch(url: string, into: string): Promise<Got>;
+  fetch(url: string, into: string, limit?: TimeLimit): Promise<Got>;
 }
 
 export const sha = (algorithm: string, bytes: Uint8Array, form: "hex" | "base64" = "hex"): string =>
@@ -56,7 +60,3 @@ export function told(bytes: Uint8Array | undefined, name: string, length?: numbe
 
 export const readIf = (path: string): Promise<Buffer | undefined> =>
   readFile(path).catch(() => undefined);
-/** Milliseconds that a tool may wait for a mirror that does not finish its response. */
-// Only a long run has a slow mirror, which the limit must cut short. A busy machine needs more.
-const timeoutMs = isLong ? 12_000 : 45_000;
-export const quick = { timeoutMs };

@@ -2,7 +2,7 @@ import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { runTool, type Tool } from "../tools.ts";
 import { aptBelow } from "./apt.ts";
-import { contentOf, type Ecosystem, must, put, quick, readIf, sha, told } from "./ecosystem.ts";
+import { contentOf, type Ecosystem, must, put, readIf, sha, told } from "./ecosystem.ts";
 import { cargo, go, npm, pip, pnpm } from "./ecosystem-packages.ts";
 import { dnf, pacman } from "./system-packages.ts";
 
@@ -15,9 +15,9 @@ const downloader = (
   tools: [name],
   lines,
   make: (tree, generation) => put(join(tree, "file.bin"), contentOf(name, generation)),
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const out = join(into, "file.bin");
-    const { code } = await runTool(name, args(`${url}/file.bin`, out), quick);
+    const { code } = await runTool(name, args(`${url}/file.bin`, out), limit);
     return code === 0 ? told(await readIf(out), name) : "refused";
   },
 });
@@ -37,10 +37,10 @@ const git: Ecosystem = {
     await must("git", ["push", "-q", "origin", "HEAD:main"], { cwd: work });
     await must("git", ["update-server-info"], { cwd: bare });
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const env = { ...process.env, GIT_TERMINAL_PROMPT: "0" };
     const args = ["clone", "-q", `${url}/repo.git`, join(into, "clone")];
-    const { code } = await runTool("git", args, { ...quick, env });
+    const { code } = await runTool("git", args, { ...limit, env });
     return code === 0 ? told(await readIf(join(into, "clone", "file.bin")), "git") : "refused";
   },
 };
@@ -114,7 +114,7 @@ const apt: Ecosystem = {
     ]);
     await must("gpgconf", ["--homedir", home, "--kill", "all"]).catch(() => undefined);
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     // Users get the key in another way than from the mirror.
     const key = join(into, "..", "apt", "key.gpg");
     const flags = await aptBelow(into, `deb [signed-by=${key}] ${url} stable main`, {
@@ -122,10 +122,10 @@ const apt: Ecosystem = {
       "Acquire::http::Timeout": "8",
       "APT::Update::Error-Mode": "any",
     });
-    const updated = await runTool("apt-get", [...flags, "update"], quick);
+    const updated = await runTool("apt-get", [...flags, "update"], limit);
     if (updated.code !== 0) return "refused";
     const got = await runTool("apt-get", [...flags, "download", "demo"], {
-      ...quick,
+      ...limit,
       cwd: join(into, "out"),
     });
     if (got.code !== 0) return "refused";
@@ -147,10 +147,10 @@ const zsync: Ecosystem = {
     await put(join(tree, "file.bin"), contentOf("zsync", generation));
     await must("zsyncmake", ["-u", "file.bin", "-o", "file.bin.zsync", "file.bin"], { cwd: tree });
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     await put(join(into, "old"), contentOf("zsync", 1).subarray(0, 100_000));
     const args = ["-q", "-i", "old", "-o", "file.bin", `${url}/file.bin.zsync`];
-    const { code } = await runTool("zsync", args, { ...quick, cwd: into });
+    const { code } = await runTool("zsync", args, { ...limit, cwd: into });
     return code === 0 ? told(await readIf(join(into, "file.bin")), "zsync") : "refused";
   },
 };
@@ -165,11 +165,11 @@ const ostree: Ecosystem = {
     if (generation === 1) await must("ostree", [`--repo=${tree}`, "init", "--mode=archive"]);
     await must("ostree", [`--repo=${tree}`, "commit", "-b", "main", `--tree=dir=${source}`]);
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const repo = `--repo=${join(into, "repo")}`;
     await must("ostree", [repo, "init", "--mode=bare-user"]);
     await must("ostree", [repo, "remote", "add", "--no-gpg-verify", "demo", url]);
-    const { code } = await runTool("ostree", [repo, "pull", "demo", "main"], quick);
+    const { code } = await runTool("ostree", [repo, "pull", "demo", "main"], limit);
     if (code !== 0) return "refused";
     await must("ostree", [repo, "checkout", "-U", "demo:main", join(into, "tree")]);
     return told(await readIf(join(into, "tree", "file.bin")), "ostree");
@@ -215,7 +215,7 @@ const skopeo: Ecosystem = {
     await put(join(tree, "demo/manifests", `sha256:${sha("sha256", manifest)}`), manifest);
     await put(join(tree, "demo/manifests/latest"), manifest);
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const { host } = new URL(url);
     const out = join(into, "image");
     const args = [
@@ -225,7 +225,7 @@ const skopeo: Ecosystem = {
       `docker://${host}/demo:latest`,
       `dir:${out}`,
     ];
-    const { code } = await runTool("skopeo", args, quick);
+    const { code } = await runTool("skopeo", args, limit);
     if (code !== 0) return "refused";
     for (const generation of [2, 1]) {
       const bytes = await readIf(join(out, sha("sha256", contentOf("skopeo", generation))));
@@ -254,10 +254,10 @@ const nix: Ecosystem = {
     // The path identifies the content. Users get it in another way than from the mirror, such as a lock file.
     await put(join(around, "path"), path);
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const path = (await readFile(join(into, "..", "path"))).toString();
     const args = ["--store", join(into, "root"), "copy", "--no-check-sigs", "--from", url, path];
-    const { code } = await runTool("nix", [...nixDo, ...args], { ...quick, env: nixAt(into) });
+    const { code } = await runTool("nix", [...nixDo, ...args], { ...limit, env: nixAt(into) });
     return code === 0 ? told(await readIf(join(into, "root", path)), "nix") : "refused";
   },
 };

@@ -1,7 +1,7 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { runTool } from "../tools.ts";
-import { contentOf, type Ecosystem, must, put, quick, readIf, told } from "./ecosystem.ts";
+import { contentOf, type Ecosystem, must, put, readIf, type TimeLimit, told } from "./ecosystem.ts";
 
 const installed = "usr/share/demo/file.bin";
 
@@ -42,11 +42,15 @@ export async function pacmanBelow(directory: string, repositories = ""): Promise
 }
 
 /** Runs an installer, which insists on being root. Other users get a user namespace. */
-async function installs(tool: string, args: readonly string[]): Promise<boolean> {
+async function installs(
+  tool: string,
+  args: readonly string[],
+  limit?: TimeLimit,
+): Promise<boolean> {
   const ran =
     process.getuid?.() === 0
-      ? runTool(tool, args, quick)
-      : runTool("unshare", ["--map-root-user", tool, ...args], quick);
+      ? runTool(tool, args, limit)
+      : runTool("unshare", ["--map-root-user", tool, ...args], limit);
   return (await ran).code === 0;
 }
 
@@ -73,9 +77,13 @@ export const dnf: Ecosystem = {
     ]);
     await must("createrepo_c", ["--no-database", tree]);
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     await put(join(into, "yum.repos.d/demo.repo"), `[demo]\nbaseurl=${url}\ngpgcheck=0\n`);
-    const isInstalled = await installs("dnf", [...(await dnfBelow(into)), "install", "-y", "demo"]);
+    const isInstalled = await installs(
+      "dnf",
+      [...(await dnfBelow(into)), "install", "-y", "demo"],
+      limit,
+    );
     return isInstalled ? told(await readIf(join(into, "root", installed)), "dnf") : "refused";
   },
 };
@@ -95,9 +103,9 @@ export const pacman: Ecosystem = {
     await must("bsdtar", ["--zstd", "-cf", archive, ".PKGINFO", "usr"], { cwd: build });
     await must("repo-add", [join(tree, "demo.db.tar.gz"), archive]);
   },
-  fetch: async (url, into) => {
+  fetch: async (url, into, limit) => {
     const flags = await pacmanBelow(into, `[demo]\nSigLevel = Never\nServer = ${url}\n`);
-    const isInstalled = await installs("pacman", [...flags, "-Sy", "--noconfirm", "demo"]);
+    const isInstalled = await installs("pacman", [...flags, "-Sy", "--noconfirm", "demo"], limit);
     return isInstalled ? told(await readIf(join(into, "root", installed)), "pacman") : "refused";
   },
 };
