@@ -8,7 +8,7 @@ import { createTestnet } from "../../../src/app/host/setup/index.ts";
 import type { OpinionsReport } from "../../../src/app/shared/api/index.ts";
 import { LinkProxies } from "./link-proxies.ts";
 import { appendVia } from "./load.ts";
-import { type HostProcess, Net } from "./net.ts";
+import { type HostProcess, Net, until } from "./net.ts";
 
 const nameOf = (letter: Letter): string => `w${letters.indexOf(letter)}`;
 
@@ -47,6 +47,11 @@ export class RealStage implements SituationDriver {
     const stage = new RealStage(net, proxies);
     try {
       await Promise.all(net.writers.map((writer) => writer.start()));
+      for (const letter of letters) {
+        const hasMetAll = async (): Promise<boolean> =>
+          (await stage.report(letter)).own.length === letters.length - 1;
+        await until(hasMetAll, 60_000, `${letter} has met the others`);
+      }
     } catch (error) {
       await stage.close();
       throw error;
@@ -86,27 +91,27 @@ export class RealStage implements SituationDriver {
     return (await response.json()) as OpinionsReport;
   }
 
-  /** Performs the steps at their times. Returns the observations that differ from the expected ones. */
-  async play({ steps, expectedOpinions }: Situation): Promise<readonly string[]> {
-    const missed: string[] = [];
-    const startMs = Date.now();
-    const at = async (atMs: number, act: () => unknown): Promise<void> => {
-      await sleep(Math.max(0, startMs + atMs - Date.now()));
-      await act();
-    };
-    await Promise.all([
-      ...steps.map((step) => at(step.atMs, () => step.act(this))),
-      ...expectedOpinions.map((look) =>
-        at(look.atMs, async () => {
-          const { own } = await this.report(look.host);
-          const seen = own.find(({ about }) => about === nameOf(look.about))?.opinion ?? "nothing";
-          if (!look.opinions.includes(seen))
-            missed.push(`${look.host} on ${look.about} at ${look.atMs} ms: ${seen}`);
-        }),
-      ),
-    ]);
+  /** Performs the steps in order. The timeline pauses until each expected opinion is seen, however busy the machine is. */
+  async play({ steps, expectedOpinions }: Situation): Promise<void> {
+    const events = [
+      ...expectedOpinions.map((one) => ({ atMs: one.atMs, act: () => this.#untilSeen(one) })),
+      ...steps,
+    ].sort((a, b) => a.atMs - b.atMs);
+    let nowMs = 0;
+    for (const { atMs, act } of events) {
+      await sleep(atMs - nowMs);
+      nowMs = atMs;
+      await act(this);
+    }
     await Promise.all(this.#work);
-    return missed;
+  }
+
+  #untilSeen({ host, about, opinions }: Situation["expectedOpinions"][number]): Promise<void> {
+    const isSeen = async (): Promise<boolean> =>
+      (await this.report(host)).own.some(
+        (one) => one.about === nameOf(about) && opinions.includes(one.opinion),
+      );
+    return until(isSeen, 30_000, `${host} holds ${about} ${opinions.join(" or ")}`);
   }
 
   async close(): Promise<void> {

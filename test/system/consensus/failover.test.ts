@@ -2,11 +2,15 @@ import assert from "node:assert/strict";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { defaultTimeoutMs } from "../../../src/app/shared/http/index.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 
-/** Time limit of a verb. It tries the next writer after a second of silence, and some verbs send several requests. */
-const boundMs = 10_000;
+/**
+ * A verb tries the next writer after a second of silence, so it ends before one request would time out. Only `status`
+ * waits for every host, in several rounds of requests.
+ */
+const boundMsOf = (verb?: string): number => (verb === "status" ? 2 : 1) * defaultTimeoutMs;
 
 describe("verbs of the command line, while the first writer fails", () => {
   let net: Net;
@@ -62,7 +66,7 @@ describe("verbs of the command line, while the first writer fails", () => {
       const tookMs = performance.now() - startedMs;
       if (code !== wanted)
         failures.push(`${args.join(" ")}: exit ${code}: ${stderr.slice(0, 300)}`);
-      if (tookMs > boundMs) failures.push(`${args.join(" ")}: ${Math.round(tookMs)} ms`);
+      if (tookMs > boundMsOf(args[0])) failures.push(`${args.join(" ")}: ${Math.round(tookMs)} ms`);
     }
     assert.deepEqual(failures, []);
   }

@@ -4,7 +4,6 @@ import { type Letter, letters, type Situation, situations } from "../../../sim/i
 import { readOrder } from "../../support/hosts/load.ts";
 import { until } from "../../support/hosts/net.ts";
 import { RealStage } from "../../support/hosts/real-stage.ts";
-import { isLong } from "../../support/scope.ts";
 
 /** Returns the order of messages at each correct host, once all have equally many, and at least the expected ones. */
 async function sequencesOf(
@@ -27,11 +26,11 @@ async function sequencesOf(
   return sequences;
 }
 
-/** Plays a situation, and checks its order and convictions. Returns the expected observations that did not occur. */
-async function playedOnce(situation: Situation): Promise<readonly string[]> {
+/** Plays a situation, and checks its opinions, order and convictions. */
+async function play(situation: Situation): Promise<void> {
   const stage = await RealStage.open(situation);
   try {
-    const missed = await stage.play(situation);
+    await stage.play(situation);
     const sequences = await sequencesOf(stage, situation);
     const [first = []] = sequences.values();
     for (const [letter, sequence] of sequences)
@@ -54,21 +53,12 @@ async function playedOnce(situation: Situation): Promise<readonly string[]> {
         cheater === undefined ? [] : [cheater],
       );
     }
-    return missed;
   } finally {
     await stage.close();
   }
 }
 
-/** The steps have fixed times, so that a busy machine may need another attempt. */
-const attempts = 3;
-
 describe("situations, with real processes", { concurrency: 2 }, () => {
-  for (const situation of isLong ? situations : situations.slice(4)) {
-    test(`${situation.number}: ${situation.title}`, async () => {
-      let missed: readonly string[] = ["not played"];
-      for (let i = 0; i < attempts && missed.length > 0; i++) missed = await playedOnce(situation);
-      assert.deepEqual(missed, [], "all expected observations occurred");
-    });
-  }
+  for (const situation of situations)
+    test(`${situation.number}: ${situation.title}`, () => play(situation));
 });

@@ -80,18 +80,25 @@ describe("opinions of writers about one another", () => {
   });
 
   test("a writer that stays silent is dead, and the reason counts rounds and probes", async () => {
+    // Its links close after 15 s of silence, which changes the reason, and makes it suspected for a while.
+    process.kill(sleeper.pid, "SIGCONT");
+    await untilSaid("ok", 20_000);
+    process.kill(sleeper.pid, "SIGSTOP");
     await untilSaid("dead", 15_000);
     for (const at of others) {
       const { reasons } = await opinionsOf(at);
       const row = reasons.find(({ by, about }) => by === at.host.name && about === "w3");
       assert.match(row?.explained ?? "", /^dead: .*no block for \d+ rounds/, at.host.name);
       assert.match(row?.explained ?? "", /\d+ probes? unanswered since \d\d:\d\d:\d\d/);
-    }
-    const told = await net.must("opinion", "ls");
-    assert.match(told, /current opinions of w0:\n {2}w3 {2}dead: /);
-    assert.match(await net.must("opinion", "explain", "w3"), /w1: dead: /);
-    for (const at of others)
       assert.equal(await at.metric('smalti_opinion{host="w3"}'), 2, at.host.name);
+    }
+    for (const [args, line] of [
+      [["ls"], /current opinions of w0:\n {2}w3 {2}dead: /],
+      [["explain", "w3"], /w1: dead: /],
+    ] as const) {
+      const isPrinted = async (): Promise<boolean> => line.test(await net.must("opinion", ...args));
+      await until(isPrinted, 60_000, `opinion ${args[0]} prints ${line}`);
+    }
     assert.deepEqual(
       (await opinionsOf(net.host("w0"))).convicted,
       [],
