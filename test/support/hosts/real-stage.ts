@@ -107,9 +107,15 @@ export class RealStage implements SituationDriver {
   }
 
   #untilSeen({ host, about, opinions }: Situation["expectedOpinions"][number]): Promise<void> {
+    // A held link is closed in the end. That would cause a suspicion even if lateness did not.
+    const isRightReason = (text: string): boolean =>
+      !this.host(about).isRunning || !text.includes("no link");
     const isSeen = async (): Promise<boolean> =>
       (await this.report(host)).own.some(
-        (one) => one.about === nameOf(about) && opinions.includes(one.opinion),
+        (one) =>
+          one.about === nameOf(about) &&
+          opinions.includes(one.opinion) &&
+          isRightReason(one.explained),
       );
     return until(isSeen, 30_000, `${host} holds ${about} ${opinions.join(" or ")}`);
   }

@@ -2,15 +2,14 @@ import assert from "node:assert/strict";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { defaultTimeoutMs } from "../../../src/app/shared/http/index.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 
 /**
- * A verb tries the next writer after a second of silence, so it ends before one request would time out. Only `status`
- * waits for every host, in several rounds of requests.
+ * A verb tries the next writer after a second of silence, so it ends before even an append would time out. Only
+ * `status` waits for every host, in several rounds of requests.
  */
-const boundMsOf = (verb?: string): number => (verb === "status" ? 2 : 1) * defaultTimeoutMs;
+const boundMsOf = (verb?: string): number => (verb === "status" ? 30_000 : 10_000);
 
 describe("verbs of the command line, while the first writer fails", () => {
   let net: Net;
