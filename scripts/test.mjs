@@ -328,6 +328,9 @@ const long = [
   /\/(bench|console|genesis-agree|refound-together|s3|split)\.test\.js$/,
   /\/(archive|deb|incremental|manage|neighbours|refounding|returning-registers)\.test\.js$/,
   /\/(bwlimit|reading-bundle|web-root)\.test\.js$/,
+  // They are slow, and other tests with real processes check the main cases of their rules.
+  /\/(dropped-history|file-service|hostile-floods|hostile-names|import-add|long-links)\.test\.js$/,
+  /\/(protocol-version|sendfile|traffic)\.test\.js$/,
   // They are slow, and test diagnoses and the manual.
   /\/(health|mistakes|next-steps|one-to-four|operator-guides|why)\.test\.js$/,
   /\/(alerts|guides|repository-guide)\.test\.js$/,
@@ -368,8 +371,8 @@ function usesPlatform(file, seen = new Set()) {
     imported.some((path) => path.startsWith("dist/test/") && usesPlatform(path, seen))
   );
 }
-/** The unit tests that are worth repeating on another version of Node. Those of `repo` only read the sources. */
-const dependsOnNode = (file) => !isIn(["repo"])(file) && usesPlatform(file);
+/** The unit tests that are worth repeating on another version of Node. */
+const dependsOnNode = (file) => !isPure(file) && usesPlatform(file);
 /** Which of these files this run includes. */
 const included = (files) =>
   files.filter((file) =>

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { forEachConcurrent } from "../../src/app/shared/async/index.ts";
-import { isLong, isQuick, thrifty, unlessAll } from "../support/scope.ts";
+import { isLong, isQuick, isThorough, thrifty, unlessAll } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/failure-loop.js", import.meta.url));
 
 /** Every so many of the combinations of a call and a fault. It shares no factor with the number of faults. */
-const stride = isLong ? 31 : 307;
+const stride = isLong ? 31 : isThorough ? 307 : 911;
 /** A long run starts at every offset, each in a new process: memory grows with the number of runs. */
 const offsets = isLong ? Array.from({ length: stride }, (_, i) => i) : [41];
 

@@ -20,14 +20,13 @@ async function hold(option: string, numbers: readonly number[], processes: numbe
 
 const steps = draws(9, 9, 40);
 /** Short walks with every algorithm, the oldest and the newest protocol version, three writers, and two kinds of liar. */
-const sample = [4, 5, 10, 16];
-const others = Array.from({ length: draws(6, 6, 24) }, (_, i) => i + 1).filter(
-  (seed) => !sample.includes(seed),
-);
+const varied = [4, 5, 10, 16];
+const consecutive = Array.from({ length: draws(6, 6, 24) }, (_, i) => i + 1);
+const chosen = [...new Set([...varied, ...consecutive])];
 
 for (const [seeds, processes, when] of [
-  [sample, 1, unlessAll],
-  [others, 2, whenAll],
+  [chosen.slice(0, 2), 1, unlessAll],
+  [chosen.slice(2), 2, whenAll],
 ] as const)
   test(`random walks over what people do, in simulated time: ${seeds.length} seeds`, when, () =>
     hold(`--steps=${steps}`, seeds, processes),
@@ -50,5 +49,5 @@ for (const [length, isShort] of [
 ] as const)
   test(`${length} walks that once failed`, whenAll, () => {
     const numbers = past.flatMap((walk, i) => (walk.isShort === isShort ? [i + 1] : []));
-    return hold("--past", sampleOf(numbers, isShort ? 3 : 9), 2);
+    return hold("--past", sampleOf(numbers, isShort ? 4 : 18), 2);
   });

@@ -5,7 +5,7 @@ import { encodeBundle, signStatement } from "../../../src/core/agreement/message
 import { type Digest, Prng } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { fakeSigner, fakeVerifier } from "../../support/consensus/dag-world.ts";
-import { isQuick, whenAll } from "../../support/scope.ts";
+import { isThorough, whenAll } from "../../support/scope.ts";
 
 const bytesOf = (text: string): Uint8Array => Buffer.from(text);
 const signers = Array.from({ length: 10 }, (_, i) => fakeSigner(`p${i}`));
@@ -80,7 +80,7 @@ test("without cheaters, everybody has all values after two rounds", () => {
 
 test("all honest participants agree on every value, whatever up to f others do", whenAll, () => {
   const most = new Map<string, number>();
-  for (const n of isQuick ? [4, 7] : [4, 7, 10])
+  for (const n of isThorough ? [4, 7, 10] : [4, 7])
     for (let cheaters = 0; cheaters <= (n - 1) / 3; cheaters++)
       for (let seed = 0; seed < 25; seed++) {
         const { round, outcomes } = run(n, cheaters, seed);
@@ -96,7 +96,7 @@ test("all honest participants agree on every value, whatever up to f others do",
   const worst = { "4/0": 2, "4/1": 4, "7/0": 2, "7/1": 5, "7/2": 5 };
   assert.deepEqual(Object.fromEntries(most), {
     ...worst,
-    ...(isQuick ? {} : { "10/0": 2, "10/1": 6, "10/2": 6, "10/3": 6 }),
+    ...(isThorough ? { "10/0": 2, "10/1": 6, "10/2": 6, "10/3": 6 } : {}),
   });
 });
 

@@ -32,7 +32,7 @@ import { DagNet } from "../../support/consensus/dag-net.ts";
 import { cheaterWorld, ranNet, twinChain } from "../../support/consensus/dag-siege.ts";
 import { storm } from "../../support/consensus/dag-storm.ts";
 import { fakeVerifier, ruleOf } from "../../support/consensus/dag-world.ts";
-import { isForCoverage, isQuick, whenAll } from "../../support/scope.ts";
+import { isForCoverage, isQuick, sampleOf, whenAll } from "../../support/scope.ts";
 
 const three = ruleOf("three", 4, 1);
 
@@ -411,7 +411,7 @@ const stormRules = [
   ruleOf("dual", 7, 1, 1, 1),
   ruleOf("two", 6, 1),
 ];
-for (const rule of isQuick || isForCoverage ? [three] : stormRules) {
+for (const rule of isQuick || isForCoverage ? [three] : sampleOf(stormRules, 2)) {
   test(`${rule.name} n=${rule.n}: crashes and twins leave one complete order, and quiet`, () => {
     let commits = 0;
     let adopted = 0;

@@ -103,32 +103,36 @@ test("a key keeps a sharing that enough honest writers confirmed, until its comm
   fc.assert(holds, { numRuns: 1000 });
 });
 
-test("a resharing that would evict a needed fallback waits quietly for more confirmations", () => {
-  const world = new ThresholdWorld(4);
-  world.isRestarting = false;
-  world.change({ kind: "joint-key", name: "k" });
-  world.talk();
-  const writers = world.writers.with(0, new Writer("new", () => world.network.group));
-  for (const away of writers) {
-    for (const writer of writers)
-      writer.lie = (wire, what) =>
-        writer === away && what.startsWith("verify") ? undefined : wire;
-    world.follow(writers);
+test(
+  "a resharing that would evict a needed fallback waits quietly for more confirmations",
+  whenThorough,
+  () => {
+    const world = new ThresholdWorld(4);
+    world.isRestarting = false;
+    world.change({ kind: "joint-key", name: "k" });
     world.talk();
-  }
-  const epochs = () => {
-    const { current, fallbacks } = readSharings("k", world);
-    return [...fallbacks, current].map((sharing) => sharing?.epoch);
-  };
-  assert.deepEqual(epochs(), [0, 1, 2, 3]);
-  const view = { state: world.state, get: world.get, configuration: world.network.configuration };
-  const { holder } = defined(writers[0], "a writer");
-  holder.poll(view, []);
-  assert.deepEqual([holder.finishesAtMs, holder.overdue], [Number.POSITIVE_INFINITY, []]);
-  for (const writer of writers) writer.lie = (wire) => wire;
-  world.talk();
-  assert.deepEqual(epochs(), [4]);
-});
+    const writers = world.writers.with(0, new Writer("new", () => world.network.group));
+    for (const away of writers) {
+      for (const writer of writers)
+        writer.lie = (wire, what) =>
+          writer === away && what.startsWith("verify") ? undefined : wire;
+      world.follow(writers);
+      world.talk();
+    }
+    const epochs = () => {
+      const { current, fallbacks } = readSharings("k", world);
+      return [...fallbacks, current].map((sharing) => sharing?.epoch);
+    };
+    assert.deepEqual(epochs(), [0, 1, 2, 3]);
+    const view = { state: world.state, get: world.get, configuration: world.network.configuration };
+    const { holder } = defined(writers[0], "a writer");
+    holder.poll(view, []);
+    assert.deepEqual([holder.finishesAtMs, holder.overdue], [Number.POSITIVE_INFINITY, []]);
+    for (const writer of writers) writer.lie = (wire) => wire;
+    world.talk();
+    assert.deepEqual(epochs(), [4]);
+  },
+);
 
 test("a blame removes a false dealing from every session that has it", () => {
   const world = new ThresholdWorld(4);

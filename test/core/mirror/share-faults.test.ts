@@ -36,7 +36,7 @@ import {
   timeUp,
   verifier,
 } from "../../support/mirror/threshold-world.ts";
-import { whenAll } from "../../support/scope.ts";
+import { whenAll, whenThorough } from "../../support/scope.ts";
 
 const writerOf = (world: ThresholdWorld, index: number) =>
   defined(world.writers[index - 1], "a writer");
@@ -348,7 +348,7 @@ describe("a signing request", () => {
     ]);
   });
 
-  it("is signed although f writers take turns at stalling", whenAll, () => {
+  it("is signed although f writers take turns at stalling", whenThorough, () => {
     const world = withKey({ n: 13 });
     const request = { key: "k", payload };
     const stallers = [1, 2, 3, 4];

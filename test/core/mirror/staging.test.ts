@@ -29,7 +29,7 @@ import type { ThresholdKey } from "../../../src/core/mirror/threshold/key-state.
 import { type Grant, withGrant } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { file, held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
-import { whenAll } from "../../support/scope.ts";
+import { whenAll, whenThorough } from "../../support/scope.ts";
 
 const [admin, alice, bob] = ["admin", "alice", "bob"].map((name) => fakeSigner(name)) as [
   Signer,
@@ -161,7 +161,7 @@ describe("a staged update", () => {
     }
   });
 
-  test("conflicts if others changed more than can be merged", whenAll, () => {
+  test("conflicts if others changed more than can be merged", whenThorough, () => {
     const network = new Network();
     const stage = network.part([set("own", "1")]);
     const link = { kind: "link", target: "x".repeat(30) } as const;

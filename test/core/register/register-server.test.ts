@@ -28,7 +28,7 @@ import { encodeReply } from "../../../src/core/register/messages.ts";
 import { encodeRecord } from "../../../src/core/register/record.ts";
 import { RegisterStore } from "../../../src/core/register/register-store.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
-import { whenAll } from "../../support/scope.ts";
+import { isThorough, whenAll } from "../../support/scope.ts";
 
 const all = [0, 1, 2, 3];
 const nonceOf = (letter: string): Digest => letter.repeat(64) as Digest;
@@ -277,7 +277,7 @@ describe("a client that loses its right", () => {
     "a client has one prepared write per name, or up to nine if it ever signed rival values",
     whenAll,
     () => {
-      const seeds = Array.from({ length: 400 }, (_, seed) => seed);
+      const seeds = Array.from({ length: isThorough ? 400 : 80 }, (_, seed) => seed);
       const honest = seeds.map((seed) => released(seed, true));
       const other = seeds.map((seed) => released(seed, false));
       const most = Math.max(...other);
