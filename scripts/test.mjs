@@ -328,8 +328,9 @@ const long = [
   /\/(bench|console|genesis-agree|refound-together|s3|split)\.test\.js$/,
   /\/(archive|deb|incremental|manage|neighbours|refounding|returning-registers)\.test\.js$/,
   /\/(bwlimit|reading-bundle|web-root)\.test\.js$/,
-  // They are slow, and other tests with real processes check the main cases of their rules.
+  // They are slow, and other tests check the main cases of their rules.
   /\/(dropped-history|file-service|hostile-floods|hostile-names|import-add|long-links)\.test\.js$/,
+  /\/(beside-nginx|client-environment|console-lies|export-accidents)\.test\.js$/,
   /\/(protocol-version|sendfile|traffic)\.test\.js$/,
   // They are slow, and test diagnoses and the manual.
   /\/(health|mistakes|next-steps|one-to-four|operator-guides|why)\.test\.js$/,
@@ -449,9 +450,7 @@ if (!isQuick) {
     "real processes, sockets and disks; real, unmodified clients",
     [
       ...testFiles("test/clients").filter((file) => file !== tools && inScope(file)),
-      ...testFiles("test/walk").filter(
-        (file) => file !== failureLoop && (what === "long" || file !== walks),
-      ),
+      ...testFiles("test/walk").filter((file) => file !== failureLoop && inScope(file)),
       ...system.filter((file) => !killing.test(file)),
     ],
     manyProcesses,

@@ -38,7 +38,7 @@ for (const [story, title] of sampleOf(
     complaint: "commands name what an ignored complaint may have exposed, and the cure works",
     framed: "a network whose honest writers were convicted recovers by the printed steps",
   }),
-  5,
+  7,
 ))
   test(title, async () => {
     await promisify(execFile)(process.execPath, [...thrifty, main, story]);
