@@ -151,10 +151,10 @@ export class HostProcess {
     return new Promise((resolve) => child.once("exit", (code) => resolve(code ?? -1)));
   }
 
-  async tryStatus(at = this.http): Promise<HostStatus | undefined> {
+  async tryStatus(at = this.http, timeoutMs = 3000): Promise<HostStatus | undefined> {
     try {
       const response = await fetch(`${at}/.smalti/status.json`, {
-        signal: AbortSignal.timeout(3000),
+        signal: AbortSignal.timeout(timeoutMs),
       });
       return response.ok ? ((await response.json()) as HostStatus) : undefined;
     } catch {
@@ -162,8 +162,9 @@ export class HostProcess {
     }
   }
 
+  /** Returns the status of a host that must be running. On a busy machine it may respond late. */
   async status(): Promise<HostStatus> {
-    const status = await this.tryStatus();
+    const status = await this.tryStatus(this.http, 60_000);
     if (status === undefined)
       throw new Error(`${this.host.name} does not answer:\n${this.log.slice(-2000)}`);
     return status;

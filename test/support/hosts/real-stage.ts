@@ -108,14 +108,12 @@ export class RealStage implements SituationDriver {
 
   #untilSeen({ host, about, opinions }: Situation["expectedOpinions"][number]): Promise<void> {
     // A held link is closed in the end. That would cause a suspicion even if lateness did not.
-    const isRightReason = (text: string): boolean =>
-      !this.host(about).isRunning || !text.includes("no link");
+    const isRightReason = (code: string): boolean =>
+      !this.host(about).isRunning || code !== "no-link";
     const isSeen = async (): Promise<boolean> =>
       (await this.report(host)).own.some(
         (one) =>
-          one.about === nameOf(about) &&
-          opinions.includes(one.opinion) &&
-          isRightReason(one.explained),
+          one.about === nameOf(about) && opinions.includes(one.opinion) && isRightReason(one.code),
       );
     return until(isSeen, 30_000, `${host} holds ${about} ${opinions.join(" or ")}`);
   }

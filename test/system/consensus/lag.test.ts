@@ -22,12 +22,7 @@ async function atHeight(host: HostProcess, height: number): Promise<number> {
 
 /** A busy machine slows hosts down severalfold, so only a standstill fails a test. */
 function reaches(host: HostProcess, counter: "round" | "commit", goal: number): Promise<void> {
-  let highest = 0;
-  const read = async (): Promise<number> => {
-    // A host that catches up may respond late.
-    highest = Math.max(highest, (await host.tryStatus())?.[counter] ?? 0);
-    return highest;
-  };
+  const read = async (): Promise<number> => (await host.status())[counter] ?? 0;
   return untilReaches(read, goal, 60_000, `the ${counter} of ${host.host.name}`);
 }
 

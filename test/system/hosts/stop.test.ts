@@ -199,3 +199,19 @@ for (const when of ["runs", "closes its store"])
     await node.stop();
     assert.equal(codeOf(await Promise.race([node.failed, undefined])), "STORAGE_WRITE_FAILED");
   });
+
+test("a stop that rejects still releases the ports and the lock", async (t) => {
+  const net = await netWithout("r0", t);
+  const { home } = net.host("r0").host;
+  const failure = new Error("injected");
+  const openState: HostPorts["openState"] = async (directory, options) => {
+    const store = await defaultPorts.openState(directory, options);
+    const close = store.close.bind(store);
+    return Object.assign(store, { close: () => close().then(() => Promise.reject(failure)) });
+  };
+  const first = await startNodeWithPorts(home, { ...defaultPorts, openState });
+  await assert.rejects(first.stop(), /injected/);
+  const second = await startNodeWithPorts(home, defaultPorts);
+  await second.stop();
+  assert.equal(second.http, first.http);
+});
