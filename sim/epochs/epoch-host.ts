@@ -20,7 +20,7 @@ import {
 } from "../../src/app/host/store/index.ts";
 import { defined } from "../../src/core/base/index.ts";
 import type { Member, Network } from "../../src/core/committee/index.ts";
-import { type Submission, segmentOf } from "../../src/core/consensus/index.ts";
+import { type AcceptedBatch, type Submission, segmentOf } from "../../src/core/consensus/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
 import {
   type FollowerEffect,
@@ -63,6 +63,8 @@ export class EpochHost implements EpochNode {
   isDestroyed = false;
   keepsOldKeys = false;
   #isReopening = false;
+  /** Accepted batches by index. They count only once they are executed: those beyond the end of an epoch are void. */
+  readonly #unexecuted = new Map<number, AcceptedBatch>();
   readonly #services = new EpochServices(this);
   /** Name of the key pair in the genesis or in its request to join. */
   readonly #firstPair: string;
@@ -118,6 +120,7 @@ export class EpochHost implements EpochNode {
   #stopRunning(): void {
     this.incarnation++;
     this.store = undefined;
+    this.#unexecuted.clear();
     void this.#writerLoop?.stop();
     void this.#followerLoop?.stop();
     this.#writerLoop = undefined;
@@ -310,7 +313,15 @@ export class EpochHost implements EpochNode {
           this.#followerLoop?.push({ type: "batches", batches });
         });
       case "accepted":
-        return world.accepted(this, effect.batch);
+        return void this.#unexecuted.set(effect.batch.index, effect.batch);
+      case "executed": {
+        const batch = defined(
+          this.#unexecuted.get(effect.commit),
+          "an executed batch was accepted",
+        );
+        this.#unexecuted.delete(effect.commit);
+        return world.executed(this, batch);
+      }
       case "certificate":
         return this.store?.batches.addCertificate(effect.certificate);
       case "certified":

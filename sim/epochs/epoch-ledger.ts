@@ -25,7 +25,7 @@ export class EpochLedger {
     return this.#successors.size;
   }
 
-  /** Number of messages that some host accepted. */
+  /** Number of messages that some host executed. */
   get texts(): number {
     return this.#batchIndices.size;
   }
@@ -34,13 +34,13 @@ export class EpochLedger {
     if (!holds) this.#failed.push(new Error(message));
   }
 
-  accepted(name: string, batch: AcceptedBatch): void {
+  executed(name: string, batch: AcceptedBatch): void {
     const { index, digest } = batch;
     const texts = textsOf(batch);
     const known = this.#batches.get(index);
     this.require(
       known === undefined || (known.digest === digest && `${known.texts}` === `${texts}`),
-      `${name} accepted a different batch ${index} than the others`,
+      `${name} executed a different batch ${index} than the others`,
     );
     if (known !== undefined) return;
     this.#batches.set(index, { digest, texts });

@@ -58,7 +58,7 @@ export interface EpochWorldContext {
   submitToAll(kind: number, wire: Uint8Array): void;
   /** Voids what was submitted through this host: it no longer has to be ordered. */
   voidSubmissions(host: EpochNode): void;
-  accepted(host: EpochNode, batch: AcceptedBatch): void;
+  executed(host: EpochNode, batch: AcceptedBatch): void;
   certified(host: EpochNode, due: DueRecord, note: string): void;
   ended(host: EpochNode, next: EpochConfiguration): void;
 }

@@ -82,8 +82,8 @@ export class EpochWorld implements EpochWorldContext {
     return this.#ledger.epochs;
   }
 
-  /** Number of messages that some host accepted. */
-  get acceptedTexts(): number {
+  /** Number of messages that some host executed. */
+  get executedTexts(): number {
     return this.#ledger.texts;
   }
 
@@ -365,9 +365,9 @@ export class EpochWorld implements EpochWorldContext {
     return this.#lost.some((position) => epoch <= position.epoch && isBeyond(position));
   }
 
-  accepted(host: EpochNode, batch: AcceptedBatch): void {
+  executed(host: EpochNode, batch: AcceptedBatch): void {
     if (this.#isVoid(host, ({ commit }) => batch.index > commit)) return;
-    this.#ledgerOf(host).accepted(host.name, batch);
+    this.#ledgerOf(host).executed(host.name, batch);
     for (const { tickets } of batch.payloads)
       for (const ticket of tickets) {
         const pending = this.#pending.get(ticket);

@@ -50,10 +50,10 @@ class RecordingWorld extends EpochWorld {
       this.memberships.push({ atMs: this.scheduler.nowMs, host: node.name, epoch: node.epoch });
   }
 
-  override accepted(host: EpochNode, batch: AcceptedBatch): void {
-    const before = this.acceptedTexts;
-    super.accepted(host, batch);
-    if (this.acceptedTexts > before) this.messages.push(this.scheduler.nowMs);
+  override executed(host: EpochNode, batch: AcceptedBatch): void {
+    const before = this.executedTexts;
+    super.executed(host, batch);
+    if (this.executedTexts > before) this.messages.push(this.scheduler.nowMs);
     for (const { author, segments } of batch.payloads)
       for (const segment of segments) this.#onSegment(host, author, segment);
   }
