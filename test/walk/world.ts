@@ -170,7 +170,7 @@ export class World {
       isOver: false,
       inBucket: new Map(),
       retention: new Map(),
-      limitedLate: new Set(),
+      withGaps: new Set(),
       mayCollect: false,
       erasesAtOnce: false,
       unfinishedStages: 0,

@@ -24,6 +24,13 @@ export async function start(world: World, name: string): Promise<void> {
   world.model.stopped.delete(name);
 }
 
+/** A host that retained more heights than all others cannot get its oldest ones back. */
+function recordDataLoss({ model, honestHosts }: World, name: string): void {
+  const heightsOf = (host: string): number => model.retention.get(host) ?? Number.POSITIVE_INFINITY;
+  const others = honestHosts.filter((host) => host.name !== name);
+  if (others.every((host) => heightsOf(host.name) < heightsOf(name))) model.withGaps.add(name);
+}
+
 export async function signsAgain(world: World, name: string): Promise<void> {
   const { url } = world.host(name);
   const isSigning = async (): Promise<boolean> => (await statusOf(url))?.isSigning === true;
@@ -175,6 +182,7 @@ export const accidents = {
       world.typed.push(`kill ${name}; rm -r ${name}/data; cp -r backup-${name} ${name}/data`);
       await stop(world, name);
       await restore();
+      recordDataLoss(world, name);
       await start(world, name);
       await signsAgain(world, name);
     },
@@ -215,6 +223,7 @@ export const accidents = {
       world.typed.push(`kill ${name}; rm -r ${name}/data`);
       await stop(world, name);
       await rm(join(home, "data"), { recursive: true, force: true });
+      recordDataLoss(world, name);
       await start(world, name);
       await signsAgain(world, name);
     },

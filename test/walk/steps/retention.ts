@@ -57,8 +57,7 @@ async function limitRetention(world: World, random: Prng): Promise<void> {
   model.mayCollect = true;
   model.dropsHistory ||= history === "epoch";
   if (model.dropsHistory) model.log.clear();
-  for (const { name } of world.honestHosts)
-    if (mayLackPast(model, name)) model.limitedLate.add(name);
+  for (const { name } of world.honestHosts) if (mayLackPast(model, name)) model.withGaps.add(name);
   for (const { name } of world.honestHosts) {
     if (name === spared || model.retention.has(name)) continue;
     const heights = 1 + random.below(3);
