@@ -328,10 +328,10 @@ const long = [
   /\/(bench|console|genesis-agree|refound-together|s3|split)\.test\.js$/,
   /\/(archive|deb|incremental|manage|neighbours|refounding|returning-registers)\.test\.js$/,
   /\/(bwlimit|reading-bundle|web-root)\.test\.js$/,
-  // They are slow, and other tests check the main cases of their rules.
+  // They are slow, and CI must end within 30 minutes.
   /\/(dropped-history|file-service|hostile-floods|hostile-names|import-add|long-links)\.test\.js$/,
   /\/(beside-nginx|client-environment|console-lies|export-accidents)\.test\.js$/,
-  /\/(protocol-version|sendfile|traffic)\.test\.js$/,
+  /\/(sendfile|traffic)\.test\.js$/,
   // They are slow, and test diagnoses and the manual.
   /\/(health|mistakes|next-steps|one-to-four|operator-guides|why)\.test\.js$/,
   /\/(alerts|guides|repository-guide)\.test\.js$/,

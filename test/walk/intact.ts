@@ -1,17 +1,27 @@
-import { mayLackPast } from "./model.ts";
+import { type Model, mayLackPast } from "./model.ts";
 import { digestOf } from "./pool.ts";
 import type { WalkHost, World } from "./world.ts";
 
-/** Runs `fsck`. It may miss only content that hosts could erase before its takedown was lifted. */
+/**
+ * Whether a host may lack this content: hosts could erase it before its takedown was lifted, or the host lost the only
+ * copy of an old version.
+ */
+function mayBeMissing(model: Model, name: string, digest: string): boolean {
+  const isSame = (text: string): boolean => digestOf(text) === digest;
+  if (model.mayCollect && model.notices.some(({ isLifted, text }) => isLifted && isSame(text)))
+    return true;
+  const current = [...model.files.values()].flatMap((tree) => [...tree.values()]);
+  return model.lostOldest.has(name) && !current.some(isSame);
+}
+
+/** Runs `fsck`, which may report only content that {@link mayBeMissing}. */
 export async function assertIntact(world: World, { name, home }: WalkHost): Promise<void> {
   const { model } = world;
   if (mayLackPast(model, name)) return;
   await world.run(["fsck", "--home", home]).catch((error: unknown) => {
     if (model.files.size === 0 && String(error).includes("nothing to check")) return;
-    const lifted = model.notices.filter(({ isLifted }) => isLifted && model.mayCollect);
-    const erased = [...new Set(lifted.map(({ text }) => digestOf(text)))].filter((digest) =>
-      String(error).includes(`${digest}: its content is missing`),
-    );
-    if (!String(error).includes(`: ${erased.length} problems remain`)) throw error;
+    const missing = String(error).match(/[0-9a-f]{64}(?=: its content is missing)/g) ?? [];
+    const excused = missing.filter((digest) => mayBeMissing(model, name, digest));
+    if (!String(error).includes(`: ${excused.length} problems remain`)) throw error;
   });
 }

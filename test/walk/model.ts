@@ -140,8 +140,10 @@ export interface Model {
   readonly inBucket: Map<string, string>;
   /** Host → how many of the newest heights it retains, unless it retains all. */
   readonly retention: Map<string, number>;
-  /** Hosts that had to fetch heights which the others may have dropped: they limited their retention late, or lost data. */
-  readonly withGaps: Set<string>;
+  /** Hosts that limited their retention later than others. */
+  readonly limitedLate: Set<string>;
+  /** Writers that lost their data while they retained more heights than any other writer. */
+  readonly lostOldest: Set<string>;
   /** Whether any host may have collected garbage. */
   mayCollect: boolean;
   /** Whether hosts erase what is taken down without a delay. */
@@ -170,6 +172,6 @@ export const anyWriter = ({ writers }: Pick<Model, "writers">, random: Prng): st
   writers[random.below(writers.length)] ?? "";
 
 /** Whether a host wanted all heights, of which the others drop some. `fsck` then reports what it could not fetch. */
-export function mayLackPast({ retention, withGaps }: Model, name: string): boolean {
-  return withGaps.has(name) || (retention.size > 0 && !retention.has(name));
+export function mayLackPast({ retention, limitedLate }: Model, name: string): boolean {
+  return limitedLate.has(name) || (retention.size > 0 && !retention.has(name));
 }

@@ -711,6 +711,20 @@ const stories: readonly Story[] = [
       "check the network",
     ],
   },
+  {
+    says: "the writer that retains the most heights loses its disk, and lacks only old versions",
+    consensus: "dag",
+    steps: [
+      { name: "hosts limit their retention", seed: 583 },
+      "all hosts collect garbage",
+      { name: "lose a disk", seed: 3 },
+    ],
+  },
+  {
+    says: "a height gets no name while a file of it is erased, although its notice is lifted",
+    consensus: "dag",
+    steps: ["a file is taken down and erased", "a notice is lifted", "a height gets a name"],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

@@ -29,7 +29,7 @@ import {
 import { encodePosition, readPosition } from "../../../src/core/replica/subscriber-cursor.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
-import { whenAll, whenThorough } from "../../support/scope.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const { network, verifier, signer } = castOf();
 const { group } = network;
@@ -160,7 +160,7 @@ function forget(startMs: number, sequence: number): readonly boolean[] {
   return take([recordOf("early", sequence), recordOf("busy", sequence)]);
 }
 
-test("a subscriber forgets the same clients as hosts do", whenThorough, () => {
+test("a subscriber forgets the same clients as hosts do", whenAll, () => {
   assert.deepEqual(forget(0, 0), [true, false]);
   const { forgottenNumbersMs: fromMs } = flagDays;
   assert.deepEqual(

@@ -15,6 +15,7 @@ import { noEvidence } from "../../support/consensus/signed-blocks.ts";
 import { type HostProcess, Net, type Ran, smalti, until } from "../../support/hosts/net.ts";
 import { startTuned } from "../../support/hosts/repute.ts";
 import { founded, must, proposed, splitsOf, wish } from "../../support/hosts/split.ts";
+import { whenThorough } from "../../support/scope.ts";
 
 const laterRelease = fileURLToPath(new URL("./later-release.js", import.meta.url));
 const laterVersion = protocolVersions.newest + 1;
@@ -170,48 +171,56 @@ async function createFor(t: TestContext, options: Omit<TestnetOptions, "director
   return net;
 }
 
-test("a founder whose genesis has a later version waits for its upgrade", async (t) => {
-  const net = await createFor(t, { writers: 1, readers: 0, protocol: laterVersion });
-  await startAll(net);
-  await assertTooOld(net.host("w0"), /upgrade to a release that supports it/);
-  await restart(net.host("w0"), laterRelease);
-  await publishFile(net, "text");
-  assert.equal(await net.must("cat", "files/text"), "text");
-});
+test(
+  "a founder whose genesis has a later version waits for its upgrade",
+  whenThorough,
+  async (t) => {
+    const net = await createFor(t, { writers: 1, readers: 0, protocol: laterVersion });
+    await startAll(net);
+    await assertTooOld(net.host("w0"), /upgrade to a release that supports it/);
+    await restart(net.host("w0"), laterRelease);
+    await publishFile(net, "text");
+    assert.equal(await net.must("cat", "files/text"), "text");
+  },
+);
 
-test("writers without administrators upgrade together, once their addresses agree", async (t) => {
-  const net = await createFor(t, { writers: 4, readers: 0, protocol: 1 });
-  await editGenesis([net.testnet.genesisFile, ...net.writers.map(genesisOf)], () => ({
-    administrators: [],
-  }));
-  const odd = net.host("w3");
-  await editGenesis([genesisOf(odd)], ({ writers: [first, ...others] }) => ({
-    writers: [{ ...first, http: `${net.host("w0").http}/` }, ...others],
-  }));
-  await startAll(net);
-  const on = (name: string, ...args: readonly string[]): Promise<Ran> =>
-    smalti(args, { home: net.host(name).host.home, cwd: odd.host.home });
-  const refused = await on("w0", "epoch", "upgrade");
-  assert.match(
-    refused.stderr,
-    /not ready: w3 \(its genesis has different addresses for w0\); give all hosts the same/,
-  );
-  await cp(net.testnet.genesisFile, genesisOf(odd));
-  await restart(odd);
-  const { file, missing } = JSON.parse((await on("w0", "epoch", "upgrade", "-o", "json")).stdout);
-  assert.equal(missing, 2);
-  const sign = (name: string, proposal = file) =>
-    on(name, "epoch", "upgrade", "--proposal", proposal);
-  assert.match((await sign("w1", net.testnet.genesisFile)).stderr, /is not a proposed upgrade/);
-  assert.match((await sign("w0")).stdout, /waits for 2 more signatures/);
-  assert.match((await sign("w1")).stdout, /waits for 1 more signature:/);
-  assert.match((await sign("w2")).stdout, /decided/);
-  await untilProtocol(net, protocolVersions.newest);
-  assert.match(await net.must("epoch", "upgrade"), /already runs protocol version \d+/);
-  assert.match((await net.run("epoch", "upgrade", "--to", "1")).stderr, /never lowered/);
-});
+test(
+  "writers without administrators upgrade together, once their addresses agree",
+  whenThorough,
+  async (t) => {
+    const net = await createFor(t, { writers: 4, readers: 0, protocol: 1 });
+    await editGenesis([net.testnet.genesisFile, ...net.writers.map(genesisOf)], () => ({
+      administrators: [],
+    }));
+    const odd = net.host("w3");
+    await editGenesis([genesisOf(odd)], ({ writers: [first, ...others] }) => ({
+      writers: [{ ...first, http: `${net.host("w0").http}/` }, ...others],
+    }));
+    await startAll(net);
+    const on = (name: string, ...args: readonly string[]): Promise<Ran> =>
+      smalti(args, { home: net.host(name).host.home, cwd: odd.host.home });
+    const refused = await on("w0", "epoch", "upgrade");
+    assert.match(
+      refused.stderr,
+      /not ready: w3 \(its genesis has different addresses for w0\); give all hosts the same/,
+    );
+    await cp(net.testnet.genesisFile, genesisOf(odd));
+    await restart(odd);
+    const { file, missing } = JSON.parse((await on("w0", "epoch", "upgrade", "-o", "json")).stdout);
+    assert.equal(missing, 2);
+    const sign = (name: string, proposal = file) =>
+      on(name, "epoch", "upgrade", "--proposal", proposal);
+    assert.match((await sign("w1", net.testnet.genesisFile)).stderr, /is not a proposed upgrade/);
+    assert.match((await sign("w0")).stdout, /waits for 2 more signatures/);
+    assert.match((await sign("w1")).stdout, /waits for 1 more signature:/);
+    assert.match((await sign("w2")).stdout, /decided/);
+    await untilProtocol(net, protocolVersions.newest);
+    assert.match(await net.must("epoch", "upgrade"), /already runs protocol version \d+/);
+    assert.match((await net.run("epoch", "upgrade", "--to", "1")).stderr, /never lowered/);
+  },
+);
 
-test("a withdrawn upgrade does not take effect", async (t) => {
+test("a withdrawn upgrade does not take effect", whenThorough, async (t) => {
   const net = await createFor(t, { writers: 1, readers: 0, protocol: 1 });
   await startAll(net);
   const { id } = JSON.parse(await net.must("epoch", "upgrade", "-o", "json"));
@@ -221,7 +230,7 @@ test("a withdrawn upgrade does not take effect", async (t) => {
   assert.match(await net.must("status"), /protocol version 1\nversion \d+ is available/);
 });
 
-test("a group that split off upgrades by itself", async (t) => {
+test("a group that split off upgrades by itself", whenThorough, async (t) => {
   const impatient = "\n[opinion]\ndead_after_ms = 2000\nsplit_after_s = 3\n";
   const net = await startTuned({ writers: 4, readers: 0, protocol: 1 }, () => impatient);
   t.after(() => net.stop());

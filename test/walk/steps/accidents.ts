@@ -24,11 +24,11 @@ export async function start(world: World, name: string): Promise<void> {
   world.model.stopped.delete(name);
 }
 
-/** A host that retained more heights than all others cannot get its oldest ones back. */
-function recordDataLoss({ model, honestHosts }: World, name: string): void {
+/** A writer fetches only from other writers, so it cannot get back the heights that all of them have dropped. */
+function recordDataLoss({ model }: World, name: string): void {
   const heightsOf = (host: string): number => model.retention.get(host) ?? Number.POSITIVE_INFINITY;
-  const others = honestHosts.filter((host) => host.name !== name);
-  if (others.every((host) => heightsOf(host.name) < heightsOf(name))) model.withGaps.add(name);
+  const others = model.writers.filter((other) => other !== name);
+  if (others.every((other) => heightsOf(other) < heightsOf(name))) model.lostOldest.add(name);
 }
 
 export async function signsAgain(world: World, name: string): Promise<void> {

@@ -57,7 +57,8 @@ async function limitRetention(world: World, random: Prng): Promise<void> {
   model.mayCollect = true;
   model.dropsHistory ||= history === "epoch";
   if (model.dropsHistory) model.log.clear();
-  for (const { name } of world.honestHosts) if (mayLackPast(model, name)) model.withGaps.add(name);
+  for (const { name } of world.honestHosts)
+    if (mayLackPast(model, name)) model.limitedLate.add(name);
   for (const { name } of world.honestHosts) {
     if (name === spared || model.retention.has(name)) continue;
     const heights = 1 + random.below(3);
@@ -134,8 +135,12 @@ export const retention = {
       const file = { tree, path: "f", text: world.pool.newText(tree) };
       const { height } = await publishFile(world, file);
       const options = ["--height", `${height}`, "--key", world.net.publisherKey];
-      await world.type("snapshot", "create", `name-${height}`, ...options);
-      world.model.named.set(height, file);
+      await world.type("snapshot", "create", `name-${height}`, ...options).then(
+        () => world.model.named.set(height, file),
+        (error: unknown) => {
+          if (!mayHaveErased(world.model) || !String(error).includes("[NOT_KEPT]")) throw error;
+        },
+      );
     },
   },
   "all hosts collect garbage": {
@@ -188,7 +193,7 @@ export const retention = {
     run: async (world, random) => {
       const host = world.host(anyWriter(world.model, random));
       if (world.model.inBucket.has(host.name) || mayLackPast(world.model, host.name)) return;
-      if (mayHaveErased(world.model)) return;
+      if (mayHaveErased(world.model) || world.model.lostOldest.has(host.name)) return;
       const tree = world.pool.tree("retention");
       const text = "".padEnd(200_000, `${random.next()} `);
       await publishFile(world, { tree, text });
