@@ -128,6 +128,10 @@ class EpochRun {
     const { network } = world.newest;
     const members = network.writers.map(({ name }) => world.host(name));
     const destroyed = members.slice(0, network.faults.f + 1 + this.#random.below(2));
+    // A planned crash may have hit the only host that would survive. Nobody could refound the network then.
+    const isSurvivor = (host: EpochHost): boolean =>
+      host.isUp && host.epoch === network.epoch && !destroyed.includes(host);
+    if (!world.hosts.some(isSurvivor)) return;
     const fresh = world.hosts.filter((host) => host.incarnation === 0 && !host.isDestroyed);
     const joining = fresh.slice(0, destroyed.length);
     for (const host of destroyed) host.destroy();
