@@ -1,17 +1,18 @@
 import { type Model, mayLackPast } from "./model.ts";
+import { filesOf } from "./notices.ts";
 import { digestOf } from "./pool.ts";
 import type { WalkHost, World } from "./world.ts";
 
 /**
- * Whether a host may lack this content: hosts could erase it before its takedown was lifted, or the host lost the only
- * copy of an old version.
+ * Whether a host may lack this content: hosts could erase it before its takedown was lifted, or it is an old version, of
+ * which the host may have lost the only copy.
  */
 function mayBeMissing(model: Model, name: string, digest: string): boolean {
   const isSame = (text: string): boolean => digestOf(text) === digest;
   if (model.mayCollect && model.notices.some(({ isLifted, text }) => isLifted && isSame(text)))
     return true;
-  const current = [...model.files.values()].flatMap((tree) => [...tree.values()]);
-  return model.lostOldest.has(name) && !current.some(isSame);
+  const keptByAll = [...filesOf(model), ...model.named.values()];
+  return model.lostOldest.has(name) && !keptByAll.some(({ text }) => isSame(text));
 }
 
 /** Runs `fsck`, which may report only content that {@link mayBeMissing}. */

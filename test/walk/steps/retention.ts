@@ -9,8 +9,8 @@ import { editConfig } from "../../support/hosts/edit-config.ts";
 import { largePath } from "../../support/storage/large-files.ts";
 import { assertIntact } from "../intact.ts";
 import { assertErased } from "../invariants.ts";
-import { anyWriter, isCalm, type Model, mayLackPast, type TreeFile } from "../model.ts";
-import { mayHaveErased, readableFiles, wasTakenDown } from "../notices.ts";
+import { anyWriter, isCalm, type Model, mayLackPast, type TreeFile, trees } from "../model.ts";
+import { completeTrees, mayHaveErased, readableFiles, wasTakenDown } from "../notices.ts";
 import type { Operation } from "../operation.ts";
 import { digestOf } from "../pool.ts";
 import { publishFile, reachesAllHosts } from "../publishing.ts";
@@ -138,7 +138,9 @@ export const retention = {
       await world.type("snapshot", "create", `name-${height}`, ...options).then(
         () => world.model.named.set(height, file),
         (error: unknown) => {
-          if (!mayHaveErased(world.model) || !String(error).includes("[NOT_KEPT]")) throw error;
+          const mayLackFile =
+            mayHaveErased(world.model) && completeTrees(world.model).length < trees.length;
+          if (!mayLackFile || !String(error).includes("no host has all content")) throw error;
         },
       );
     },
