@@ -63,7 +63,10 @@ export class EpochHost implements EpochNode {
   isDestroyed = false;
   keepsOldKeys = false;
   #isReopening = false;
-  /** Accepted batches by index. They count only once they are executed: those beyond the end of an epoch are void. */
+  /**
+   * Accepted batches by index. They count only once they are executed: those beyond the end of an epoch are void.
+   * Bound: the executor's queue of 256 batches; cleared when the host stops.
+   */
   readonly #unexecuted = new Map<number, AcceptedBatch>();
   readonly #services = new EpochServices(this);
   /** Name of the key pair in the genesis or in its request to join. */
