@@ -65,7 +65,7 @@ export class EpochHost implements EpochNode {
   #isReopening = false;
   /**
    * Accepted batches by index. They count only once they are executed: those beyond the end of an epoch are void.
-   * Bound: the executor's queue of 256 batches; cleared when the host stops.
+   * Bound: the executor's queue (`queueMax`); cleared when the host crashes or reopens its store.
    */
   readonly #unexecuted = new Map<number, AcceptedBatch>();
   readonly #services = new EpochServices(this);
