@@ -164,11 +164,8 @@ function testsIn(folder) {
 /** The folders of `test` for modules that have none of their own name. */
 const otherTestFolders = new Map([
   ["app/browser", "io/signatures"],
-  ...["audit", "copy", "delta", "local", "publish", "verify"].map((name) => [
-    `app/${name}`,
-    "app/trees",
-  ]),
-  ...["builders", "changes", "import-run", "watch"].map((name) => [`app/${name}`, "cli"]),
+  ["app/delta", "app/verify"],
+  ...["builders", "changes", "import-run"].map((name) => [`app/${name}`, "cli"]),
   ["app/signatures", "app/signing"],
   ["app/trust-files", "app/config"],
   ["app/register-server", "app/registers"],

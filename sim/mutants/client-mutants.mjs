@@ -75,7 +75,7 @@ export const clientMutants = [
     find: "filter.refuseSlip(path);",
     put: "",
     says: "a client: a slip in --exclude publishes the file",
-    test: "app/trees/pattern-slips",
+    test: "app/local/pattern-slips",
   },
   {
     file: "app/shared/health/assess.js",

@@ -498,7 +498,7 @@ export const gateMutants = [
     find: "await requireCurrentCommittee(trust, servers);",
     put: "",
     says: "a secret is shared with a committee that ended long ago",
-    test: "app/trees/current-committee",
+    test: "app/publish/current-committee",
   },
   {
     file: "core/dag/proposer.js",

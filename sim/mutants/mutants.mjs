@@ -571,14 +571,14 @@ export const mutants = [
     file: "app/client/publish/scan-index.js",
     find: "+ settledMs < atMs",
     put: "- settledMs < atMs",
-    test: "app/trees/scan-index",
+    test: "app/local/scan-index",
     says: "a file that changed after it was read counts as known",
   },
   {
     file: "app/client/publish/scan-index.js",
     find: "row[3] === stat.ctimeMs &&",
     put: "",
-    test: "app/trees/scan-index",
+    test: "app/local/scan-index",
     says: "times that were set back hide a change",
   },
   {
@@ -796,14 +796,14 @@ export const mutants = [
     find: "old.whole?.subtrie.count === rows.length &&",
     put: "",
     says: "a directory that lost a file keeps its digest",
-    test: "app/trees/scan-index",
+    test: "app/local/scan-index",
   },
   {
     file: "app/client/publish/scan-index.js",
     find: "isSettled ? stat.ctimeMs : -1",
     put: "stat.ctimeMs",
     says: "an index believes a file that may have changed after it was read",
-    test: "app/trees/scan-index",
+    test: "app/local/scan-index",
   },
   {
     file: "app/shared/http/exchange.js",
@@ -1991,7 +1991,7 @@ export const mutants = [
     file: "app/client/publish/replication.js",
     find: "advancing.length >= quorum",
     put: "advancing.length >= 1",
-    test: "app/trees/replication",
+    test: "app/publish/replication",
     says: "one writer's claim of progress keeps a publisher waiting",
   },
   {

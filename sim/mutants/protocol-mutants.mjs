@@ -103,7 +103,7 @@ export const protocolMutants = [
     find: " || skip.commit.index > lastCommit",
     put: "",
     says: "a past committee certifies a skip of a later commit",
-    test: "app/trees/skips",
+    test: "app/verify/skips",
   },
   {
     file: "app/host/node/host-context.js",

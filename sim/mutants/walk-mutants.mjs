@@ -185,7 +185,7 @@ export const walkMutants = [
     find: "origin === network.origin ? epoch : -1",
     put: "epoch",
     says: "epochs of a group are compared with those of its parent",
-    test: "app/trees/high-water",
+    test: "app/verify/high-water",
   },
   {
     file: "core/consensus/startup-handshakes.js",
