@@ -15,21 +15,35 @@ const listedMinS = 3;
 /** Names a built test file by its place in `test`: `core/mirror/dkg`. */
 export const nameOf = (file) => file.replace(/^.*dist\/test\/|\.test\.js$/g, "");
 
-/** Returns how many seconds a file is expected to take in a scope, beside the other tests. */
-export function expectedS(file, scope) {
-  return table[scope === "quick" ? "quick" : "all"][nameOf(file)] ?? 1;
+/** Returns how many seconds a file is expected to take in a tier's run, beside the other tests. */
+export function expectedS(name, scope) {
+  return table[scope][name] ?? (scope === "long" ? table.ci[name] : undefined) ?? 1;
 }
 
-/** Saves the durations of a run: file → `{ ms, tests }`, where `tests` has a pair `[name, ms]` for each test. */
-export function saveDurations(what, files) {
+const savedDurations = (what) =>
+  existsSync(savedFile(what)) ? JSON.parse(readFileSync(savedFile(what), "utf8")) : {};
+
+/**
+ * Saves the durations of a run: file → `{ ms, tests }`, where `tests` has a pair `[name, ms]` for each test.
+ * A part adds to what the other parts have saved.
+ */
+export function saveDurations(what, files, { isPart }) {
   mkdirSync(dirname(savedFile(what)), { recursive: true });
-  writeFileSync(savedFile(what), JSON.stringify(files));
+  writeFileSync(
+    savedFile(what),
+    JSON.stringify(isPart ? { ...savedDurations(what), ...files } : files),
+  );
 }
 
 function rewriteTable() {
   for (const what of Object.keys(table).filter((name) => existsSync(savedFile(name)))) {
-    const files = Object.entries(JSON.parse(readFileSync(savedFile(what), "utf8"))).sort();
-    const rows = files.map(([name, { ms }]) => [name, Math.round(ms / 1000)]);
+    const files = Object.entries(savedDurations(what));
+    const measured = files.map(([name, { ms }]) => [name, Math.round(ms / 1000)]);
+    // The other parts of a long run may have run elsewhere, so their rows stay.
+    const kept = Object.entries(what === "long" ? table.long : {}).filter(([name]) =>
+      existsSync(pathOf(`test/${name}.test.ts`)),
+    );
+    const rows = [...new Map([...kept, ...measured])].sort();
     table[what] = Object.fromEntries(rows.filter(([, seconds]) => seconds >= listedMinS));
     const tests = files.flatMap(([file, one]) =>
       one.tests.map(([name, ms]) => ({ file, name, ms })),

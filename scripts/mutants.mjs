@@ -192,7 +192,7 @@ const detectors = new Map();
 function testsNear(file) {
   const isLikely = (path) =>
     detectors.get(file)?.includes(nameOf(path)) || basename(path).includes(basename(file, ".js"));
-  const cost = (path) => expectedS(path, "all") / (isLikely(path) ? 100 : 1);
+  const cost = (path) => expectedS(nameOf(path), "ci") / (isLikely(path) ? 100 : 1);
   return testsIn(testFolderOf(file)).sort((a, b) => cost(a) - cost(b));
 }
 

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { checkpointFindings } from "../../src/app/client/health/checkpoint-findings.ts";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { compareBuilds } from "../../src/app/client/builders/compare-builds.ts";

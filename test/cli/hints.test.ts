@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Argument, Command, CommanderError, type Option } from "commander";

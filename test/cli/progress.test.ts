@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, mock, test } from "node:test";
 import { stripVTControlCharacters } from "node:util";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -9,7 +10,7 @@ import { ecosystems } from "../support/clients/ecosystems.ts";
 import { LightProcess } from "../support/hosts/light.ts";
 import { type Net, startNet } from "../support/hosts/net.ts";
 import { FaultyMirror, type MirrorFault, mirrorFaults } from "../support/http/faulty-mirror.ts";
-import { isLong, isQuick, whenAll } from "../support/scope.ts";
+import { isLong, isQuick, tier } from "../support/scope.ts";
 import { needing, needTools } from "../support/tools.ts";
 
 const table = fileURLToPath(new URL("../../../docs/reference/clients.md", import.meta.url));
@@ -29,7 +30,7 @@ const faults: readonly MirrorFault[] = isLong
 const slowLimit: TimeLimit = { timeoutMs: 12_000 };
 const common = ["curl", "git", "apt", "npm"];
 const when = (tree: string, { tools }: Ecosystem): { readonly skip?: string } =>
-  common.includes(tree) ? needing(...tools) : whenAll;
+  common.includes(tree) ? needing(...tools) : tier("ci");
 const tried = [...ecosystems].filter(([tree, ecosystem]) => !("skip" in when(tree, ecosystem)));
 
 /** Records what each client does with failing mirrors, and checks that it gets right bytes through `smalti light`. */

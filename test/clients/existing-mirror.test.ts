@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { mkdtemp, readFile, rm, stat } from "node:fs/promises";
@@ -9,7 +10,7 @@ import { type Net, type Ran, startNet, until } from "../support/hosts/net.ts";
 import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
 import { type Nginx, startNginx } from "../support/http/nginx.ts";
 import { startFileServer } from "../support/http/static-servers.ts";
-import { whenLong } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 import { startS3 } from "../support/storage/s3-server.ts";
 import { needTools } from "../support/tools.ts";
 
@@ -71,7 +72,7 @@ describe("an export behind ordinary servers", () => {
       await checkMirror(server.url);
     });
 
-  test("a bucket that rclone fills", whenLong, async (t) => {
+  test("a bucket that rclone fills", tier("long"), async (t) => {
     needTools("rclone");
     const { endpoint, accessKey, secretKey, stop } = await startS3(await mkdtemp(at("s3-")));
     t.after(stop);

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, realpathSync } from "node:fs";

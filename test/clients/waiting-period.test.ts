@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
@@ -12,7 +13,7 @@ import { exportArguments, follow, publishDirectory } from "../support/hosts/expo
 import { LightProcess } from "../support/hosts/light.ts";
 import { type Net, startNet, until } from "../support/hosts/net.ts";
 import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
-import { whenLong } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 import { needTools, runTool } from "../support/tools.ts";
 
 const dayMs = 86_400_000;
@@ -194,7 +195,7 @@ describe("a waiting period", () => {
     assert.equal(await readFile(at("followed/pypi/simple/demo/index.html"), "utf8"), "third");
   });
 
-  test("apt accepts an expired index with the guide's option", whenLong, async () => {
+  test("apt accepts an expired index with the guide's option", tier("long"), async () => {
     const ago = (days: number): string => new Date(Date.now() - days * dayMs).toUTCString();
     await put(at("expired/Packages"), "");
     const hashes = (await must("apt-ftparchive", ["release", at("expired")])).replace(
@@ -225,7 +226,7 @@ describe("a waiting period", () => {
     await outputOf(update(`${page.find(/\[([\w-]+)=SECONDS/)[1]}=${14 * 86_400}`));
   });
 
-  test("a period beyond retention is refused as a whole", whenLong, async () => {
+  test("a period beyond retention is refused as a whole", tier("long"), async () => {
     await goToDay(40);
     await net.must("cp", "pypi", "later");
     await net.must("gc", "--home", net.host("w0").host.home);

@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import {
   cpSync,
@@ -14,7 +15,7 @@ import { basename, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Page } from "../support/clients/page.ts";
-import { whenThorough } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 import { needTools, runTool } from "../support/tools.ts";
 import { buildImage, checkContainer } from "./container.ts";
 
@@ -93,7 +94,7 @@ describe("the Debian package", () => {
   const shell = (text: string, ...flags: readonly string[]): Promise<string> =>
     inside(["--pipe", ...flags], "bash", "--norc", "-euc", text);
 
-  test("lintian finds no error", whenThorough, async () => {
+  test("lintian finds no error", tier("long"), async () => {
     // Lintian leaves files in the directory for temporary ones.
     await must("env", [`TMPDIR=${work}`, "lintian", "--fail-on=error", deb], minutes(10));
   });

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { hash } from "node:crypto";
@@ -14,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { whenThorough } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 
@@ -67,19 +68,19 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
       assert.ok(sbom.includes(`"pkg:${purl}@`), purl);
   });
 
-  test("npm install git+URL, which builds a fresh clone", whenThorough, () => {
+  test("npm install git+URL, which builds a fresh clone", tier("long"), () => {
     run("git", "npm", "install", `git+file://${root.replace(/\/$/, "")}`);
     assert.match(run("git", "npx", "smalti", "demo"), works);
   });
 
-  test("npm pack git+URL, then npm install --global FILE", whenThorough, () => {
+  test("npm pack git+URL, then npm install --global FILE", tier("long"), () => {
     const packed = run("pack", "npm", "pack", `git+file://${root.replace(/\/$/, "")}`).trim();
     const prefix = join(work, "pack", "prefix");
     run("pack", "npm", "install", "--global", "--prefix", prefix, `./${packed}`);
     assert.match(run("pack", join(prefix, "bin", "smalti"), "testnet", "-o", "net"), /w0/);
   });
 
-  test("the two builds of that commit give the same package, byte for byte", whenThorough, () => {
+  test("the two builds of that commit give the same package, byte for byte", tier("long"), () => {
     const name = run("git", "npm", "pack", "--ignore-scripts", "./node_modules/smalti").trim();
     const digestIn = (directory: string) =>
       hash("sha256", readFileSync(join(work, directory, name)));

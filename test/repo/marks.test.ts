@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -6,7 +7,6 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { whenLong } from "../support/scope.ts";
 
 /**
  * Coverage marks: a comment `pitfall N` marks the code that avoids a pitfall. The test that `docs/internals/pitfalls.md`
@@ -74,10 +74,7 @@ function marked(text: string, n: string): number[] {
   );
 }
 
-describe("the test of each pitfall runs the code that avoids it", {
-  concurrency: 2,
-  ...whenLong,
-}, () => {
+describe("the test of each pitfall runs the code that avoids it", { concurrency: 2 }, () => {
   assert.ok(rows.length > 20);
   for (const row of rows)
     test(`pitfall ${row.n}: ${row.name}`, async () => {

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import {
@@ -10,7 +11,7 @@ import {
   planOf,
   runPlan,
 } from "../../sim/index.ts";
-import { isLong, sampleOf } from "../support/scope.ts";
+import { isLong, tier } from "../support/scope.ts";
 
 /** What honest hosts observe of an adversary, in addition to the misbehaviour that it counts itself. */
 const traces: Partial<Record<AdversaryName, RegExp>> = {
@@ -34,8 +35,8 @@ describe("each adversary misbehaves, and the invariants hold", () => {
     assert.deepEqual(adversaries.map(({ name }) => name).sort(), [...names].sort());
   });
 
-  for (const { name, description } of sampleOf(adversaries, 3)) {
-    test(`${name}: ${description}`, async () => {
+  for (const [i, { name, description }] of adversaries.entries()) {
+    test(`${name}: ${description}`, tier(i % 3 === 0 ? "ci" : "long"), async () => {
       const seen: string[] = [];
       // Blocks are large enough to be relayed.
       const isDag = name === "gatekeeper" || adversaryNames.some((candidate) => candidate === name);
@@ -71,29 +72,33 @@ describe("each adversary misbehaves, and the invariants hold", () => {
   }
 });
 
-for (const consensus of sampleOf(consensusNames, 3))
-  test(`control, ${consensus}: too many twins cause forks, which expose the offenders`, async (t) => {
-    let forks = 0;
-    let named = 0;
-    for (let seed = 1; seed <= 8; seed++) {
-      const options = {
-        n: 4,
-        adversary: "twins",
-        cheats: 2,
-        off: faultKinds,
-        stormMs: 15_000,
-        consensus,
-      };
-      const { failure, culprits: offenders, plan } = await runPlan(planOf(seed, options));
-      for (const author of offenders)
-        assert.ok(plan.corrupt.has(author), `seed ${seed}: ${author} is honest`);
-      if (failure?.startsWith("I1 ") !== true) continue;
-      forks++;
-      if (offenders.length === plan.corrupt.size) named++;
-    }
-    t.diagnostic(`${forks} of 8 seeds fork; in ${named} of them both offenders are proven`);
-    assert.ok(forks > 0, "no run forked");
-    // If two views accepted different batches, each vote may have been honest.
-    if (consensus === "dag") assert.equal(named, forks, "a fork exposes f + 1 writers");
-    else assert.ok(named > 0, "a fork in one view exposes f + 1 writers");
-  });
+for (const consensus of consensusNames)
+  test(
+    `control, ${consensus}: too many twins cause forks, which expose the offenders`,
+    tier(consensus === "dag" ? "ci" : "long"),
+    async (t) => {
+      let forks = 0;
+      let named = 0;
+      for (let seed = 1; seed <= 8; seed++) {
+        const options = {
+          n: 4,
+          adversary: "twins",
+          cheats: 2,
+          off: faultKinds,
+          stormMs: 15_000,
+          consensus,
+        };
+        const { failure, culprits: offenders, plan } = await runPlan(planOf(seed, options));
+        for (const author of offenders)
+          assert.ok(plan.corrupt.has(author), `seed ${seed}: ${author} is honest`);
+        if (failure?.startsWith("I1 ") !== true) continue;
+        forks++;
+        if (offenders.length === plan.corrupt.size) named++;
+      }
+      t.diagnostic(`${forks} of 8 seeds fork; in ${named} of them both offenders are proven`);
+      assert.ok(forks > 0, "no run forked");
+      // If two views accepted different batches, each vote may have been honest.
+      if (consensus === "dag") assert.equal(named, forks, "a fork exposes f + 1 writers");
+      else assert.ok(named > 0, "a fork in one view exposes f + 1 writers");
+    },
+  );

@@ -1,7 +1,8 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { campaign, type Job, planOf, runsTwice, seedsFrom, shrink } from "../../sim/index.ts";
-import { whenAll } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 
 const jobs = [...seedsFrom(1, 3000)];
 const kindsOf = (some: readonly Job[]): readonly string[] =>
@@ -20,7 +21,7 @@ test("writers publish their opinions in a third of the worlds with one committee
 
 test(
   "a seed whose simulation throws fails by name, and the campaign goes on",
-  whenAll,
+  tier("ci"),
   async () => {
     const calm = { n: 1, cheats: 0, readers: 0, stormMs: 1000 };
     const { failures, seeds } = await campaign({

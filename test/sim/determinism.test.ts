@@ -1,12 +1,13 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { planOf, runPlan } from "../../sim/index.ts";
 import { smalti } from "../support/hosts/net.ts";
-import { unlessAll, whenAll } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 
 for (const [seed, stormS, when] of [
-  [3, 10, whenAll],
-  [17, 2, unlessAll],
+  [3, 10, tier("ci")],
+  [17, 2, tier("quick")],
 ] as const) {
   test(`seed ${seed} gives the same execution in any run and process`, when, async () => {
     const options = { n: 4, stormMs: 1000 * stormS };

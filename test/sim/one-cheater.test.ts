@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ScriptedWriter } from "../../sim/adversaries/scripted-writer.ts";

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { RegisterWorld, runRegisters } from "../../sim/index.ts";

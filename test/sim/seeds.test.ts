@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -11,7 +12,7 @@ import {
   type SeedResult,
   seedsFrom,
 } from "../../sim/index.ts";
-import { isLong, sampleOf, unlessAll, whenAll, whenThorough } from "../support/scope.ts";
+import { isLong, tier } from "../support/scope.ts";
 
 const corpus = JSON.parse(
   readFileSync(new URL("../../../sim/corpus.json", import.meta.url), "utf8"),
@@ -24,26 +25,30 @@ const sample = [1001, 1006, 1014, 1015, 1046];
 /** More such worlds, which the consecutive seeds below do not include. */
 const further = [1024, 1028, 1047];
 
-test(`${sample.length} seeds of every kind of world: the invariants hold`, unlessAll, async () => {
-  const kinds = new Set<string>();
-  const jobs = sample.flatMap((seed) => [...seedsFrom(seed, 1)]);
-  const { failures, seeds, misbehaviours } = await campaign({
-    jobs: jobs.values(),
-    onSeed: ({ options }) => kinds.add(JSON.stringify(options)),
-  });
-  assert.deepEqual(failures.map(reportOf), []);
-  assert.equal(seeds, sample.length);
-  assert.deepEqual([...kinds].sort(), [
-    '{"consensus":"collector"}',
-    '{"consensus":"pbft"}',
-    '{"epochs":true}',
-    '{"registers":true}',
-    "{}",
-  ]);
-  assert.ok(misbehaviours.size > 15, `${misbehaviours.size} kinds of misbehaviour`);
-});
+test(
+  `${sample.length} seeds of every kind of world: the invariants hold`,
+  tier("quick"),
+  async () => {
+    const kinds = new Set<string>();
+    const jobs = sample.flatMap((seed) => [...seedsFrom(seed, 1)]);
+    const { failures, seeds, misbehaviours } = await campaign({
+      jobs: jobs.values(),
+      onSeed: ({ options }) => kinds.add(JSON.stringify(options)),
+    });
+    assert.deepEqual(failures.map(reportOf), []);
+    assert.equal(seeds, sample.length);
+    assert.deepEqual([...kinds].sort(), [
+      '{"consensus":"collector"}',
+      '{"consensus":"pbft"}',
+      '{"epochs":true}',
+      '{"registers":true}',
+      "{}",
+    ]);
+    assert.ok(misbehaviours.size > 15, `${misbehaviours.size} kinds of misbehaviour`);
+  },
+);
 
-test(`${further.length} further seeds: the invariants hold`, whenThorough, async () => {
+test(`${further.length} further seeds: the invariants hold`, tier("long"), async () => {
   const jobs = further.flatMap((seed) => [...seedsFrom(seed, 1)]);
   const { failures, seeds } = await campaign({ jobs: jobs.values() });
   assert.deepEqual(failures.map(reportOf), []);
@@ -61,14 +66,15 @@ function reportOf({ seed, options, plan, failure }: SeedResult): string {
   return `${plan}\n${failure}\nrepeat it with: ${commandOf({ seed }, options)}`;
 }
 
-test("seeds that failed in the past pass", whenAll, async () => {
-  const jobs = sampleOf(corpus, 2);
-  const { failures, seeds } = await campaign({ jobs: jobs.values() });
-  assert.equal(seeds, jobs.length);
-  assert.deepEqual(failures.map(reportOf), []);
-});
+for (const [half, when] of [tier("ci"), tier("long")].entries())
+  test(`seeds that failed in the past pass, half ${half + 1}`, when, async () => {
+    const jobs = corpus.filter((_, i) => i % 2 === half);
+    const { failures, seeds } = await campaign({ jobs: jobs.values() });
+    assert.equal(seeds, jobs.length);
+    assert.deepEqual(failures.map(reportOf), []);
+  });
 
-test(`${count} seeds from ${first}: the network recovers`, whenThorough, async (t) => {
+test(`${count} seeds from ${first}: the network recovers`, tier("long"), async (t) => {
   const sums = { messages: 0, heights: 0, realCrypto: 0 };
   const { failures, seeds, reached, misbehaviours, simulatedS, wallS } = await campaign({
     jobs: seedsFrom(first, count),

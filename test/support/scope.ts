@@ -1,31 +1,35 @@
 /**
- * How much tests do: `quick` for `npm test`; `all` for `npm run test:all`, which CI runs too;
- * `long` for `npm run test:long`, which leaves out nothing.
+ * Which run includes a test: `quick` for `npm test`; `ci` for `npm run test:all`; `long` for `npm run test:long`, which
+ * includes the other two. CI runs the first two. The first line of each test file states its tier.
  */
-type Scope = "quick" | "all" | "long";
+export type Tier = "quick" | "ci" | "long";
 
-const given = process.env["SMALTI_TESTS"];
-const scope: Scope = given === "quick" || given === "long" ? given : "all";
+function tierOfRun(): Tier | undefined {
+  const given = process.env["SMALTI_TESTS"];
+  if (given === undefined || given === "quick" || given === "ci" || given === "long") return given;
+  throw new Error(`SMALTI_TESTS takes quick, ci or long, not "${given}"`);
+}
+
+/** It is `undefined` if a file runs by itself, as for a planted bug. Then all its tests run, with the cases of CI. */
+const run = tierOfRun();
+const scope = run ?? "ci";
 
 export const isQuick = scope === "quick";
 export const isLong = scope === "long";
 
-/** Options of a test that `npm run test:all` need not repeat after `npm test`. */
-export const unlessAll = given === "all" ? { skip: "npm test" } : {};
-/** Options of a test that `npm test` leaves out. */
-export const whenAll = isQuick ? { skip: "npm run test:all" } : {};
-/** Options of one of several similar tests, of which `npm test` runs only those that are `isSample`. */
-export const sampled = (isSample: boolean): { readonly skip?: string } => (isSample ? {} : whenAll);
-/** Whether a test file runs by itself, as for a planted bug, or in a long run. Costly cases are drawn only then. */
-export const isThorough = given === undefined || isLong;
-/** Options of a test that runs only if {@link isThorough}. */
-export const whenThorough = isThorough ? {} : { skip: "npm run test:long" };
-/** Options of a test that only a long run includes. */
-export const whenLong = isLong ? {} : { skip: "npm run test:long" };
+/**
+ * Returns the options of a test that belongs to one tier. Without them, a test runs whenever its file does. So in a quick
+ * file, `tier("quick")` marks a test that `npm run test:all` need not repeat.
+ */
+export function tier(name: Tier): { readonly skip?: string } {
+  return run === undefined || run === "long" || run === name ? {} : { skip: `tier ${name}` };
+}
 
-/** Every nth of some costly cases, or all of them if {@link isThorough}. */
-export function sampleOf<T>(cases: readonly T[], nth: number): readonly T[] {
-  return cases.filter((_, i) => isThorough || i % nth === 0);
+/** Returns the cases that this part of a long run takes. `SMALTI_SLICES=0,3/16` selects two slices of 16. */
+export function shareOf<T>(cases: readonly T[]): readonly T[] {
+  const [slices = "0", count = "1"] = process.env["SMALTI_SLICES"]?.split("/") ?? [];
+  const own = slices.split(",").map(Number);
+  return cases.filter((_, i) => own.includes(i % Number(count)));
 }
 
 /** Options of a test that looks at Linux itself. */
@@ -34,12 +38,12 @@ export const onLinux = process.platform === "linux" ? {} : { skip: "Linux only" 
 /** Whether tests run only to show which code they reach (`test/repo/marks.test.ts`). A few cases are enough then. */
 export const isForCoverage = process.env["NODE_V8_COVERAGE"] !== undefined;
 
-/** How many cases a test draws in a quick, an ordinary and a long run. */
-export function draws(quick: number, all: number, long: number): number {
-  return { quick, all, long }[isForCoverage ? "quick" : scope];
+/** How many cases a test draws in each tier. */
+export function draws(quick: number, ci: number, long: number): number {
+  return { quick, ci, long }[isForCoverage ? "quick" : scope];
 }
 
-/** Flags with which `scripts/test.mjs` makes short processes cheaper, for those that a test starts. */
+/** Flags with which `scripts/test-suite.mjs` makes short processes cheaper, for those that a test starts. */
 export const thrifty: readonly string[] = process.execArgv.filter((flag) =>
   flag.startsWith("--interrupt-budget="),
 );

@@ -1,8 +1,9 @@
+// Tier: ci
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { sampled, thrifty } from "../support/scope.ts";
+import { thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/accidents.js", import.meta.url));
 
@@ -20,6 +21,6 @@ for (const [story, title] of Object.entries({
   namedTooLate: "a height whose content is gone gets no name",
   fullDisk: "a host serves and restarts on a full disk, and publishes once there is space",
 }))
-  test(title, sampled(["emptyMountPoint", "resupply"].includes(story)), async () => {
+  test(title, async () => {
     await promisify(execFile)(process.execPath, [...thrifty, main, story]);
   });

@@ -1,8 +1,9 @@
+// Tier: ci
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { thrifty, whenThorough } from "../support/scope.ts";
+import { thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/disasters.js", import.meta.url));
 
@@ -13,6 +14,6 @@ for (const [story, title] of Object.entries({
   lateEpoch: "members that have signed a split enter its group, although the epoch ends meanwhile",
   ceremony: "a ceremony does not refound a network that has recovered meanwhile",
 }))
-  test(title, whenThorough, async () => {
+  test(title, async () => {
     await promisify(execFile)(process.execPath, [...thrifty, main, story]);
   });

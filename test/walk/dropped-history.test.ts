@@ -1,8 +1,9 @@
+// Tier: long
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { thrifty, whenThorough } from "../support/scope.ts";
+import { thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/dropped-history.js", import.meta.url));
 
@@ -14,10 +15,6 @@ for (const [story, title] of Object.entries({
   split: "it follows a group that split off in a later epoch",
   soleSource: "one source is left",
 }))
-  test(
-    `a host starts from a snapshot if the history is gone, and ${title}`,
-    story.endsWith("onClaim") ? {} : whenThorough,
-    async () => {
-      await promisify(execFile)(process.execPath, [...thrifty, main, ...story.split(" ")]);
-    },
-  );
+  test(`a host starts from a snapshot if the history is gone, and ${title}`, async () => {
+    await promisify(execFile)(process.execPath, [...thrifty, main, ...story.split(" ")]);
+  });

@@ -1,9 +1,9 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { sampleOf } from "../support/scope.ts";
 
 const story = fileURLToPath(new URL("../machine/long-links.js", import.meta.url));
 
@@ -32,7 +32,7 @@ test("on long links, commands take few round trips, and every host sends one cop
 
 const slow = fileURLToPath(new URL("../machine/slow-links.js", import.meta.url));
 
-for (const name of sampleOf(["epoch", "commits", "snapshot", "registers"], 4))
+for (const name of ["epoch", "commits", "snapshot", "registers"])
   test(`a host catches up on a slow link: ${name}`, async () => {
     const { stdout } = await promisify(execFile)(process.execPath, [slow, name]);
     assert.equal(stdout, "caught up\n");

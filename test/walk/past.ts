@@ -1,3 +1,4 @@
+import type { Tier } from "../support/scope.ts";
 import type { StepName, WalkStep } from "./steps/steps.ts";
 import type { Walk } from "./walk.ts";
 import type { Setting } from "./world.ts";
@@ -5,8 +6,8 @@ import type { Setting } from "./world.ts";
 type Story = Pick<Setting, "consensus" | "lie" | "writers" | "protocol" | "preferred"> & {
   readonly says: string;
   readonly seed?: number;
-  /** Whether it takes long although it has few steps. */
-  readonly isSlow?: boolean;
+  /** By default `long`. CI must take the walks that planted bugs name. */
+  readonly tier?: "ci" | "long";
   /** A step draws from the number of its place, unless it names another. */
   readonly steps: readonly (StepName | WalkStep)[];
 };
@@ -14,11 +15,13 @@ type Story = Pick<Setting, "consensus" | "lie" | "writers" | "protocol" | "prefe
 const stories: readonly Story[] = [
   {
     says: "other administrators decide, and then nothing is published",
+    tier: "ci",
     consensus: "dag",
     steps: ["publish", "other administrators", "end the epoch", "end the epoch"],
   },
   {
     says: "a key appends again in another run, after an epoch",
+    tier: "ci",
     consensus: "pbft",
     steps: [
       "append from five callers",
@@ -29,6 +32,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a writer lost its disk, and another one stops while all is quiet",
+    tier: "ci",
     consensus: "dag",
     steps: ["publish", "start it again", "lose a disk", "stop a writer", "publish"],
   },
@@ -60,6 +64,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "versions of a file share their bytes, and then move to a bucket",
+    tier: "ci",
     consensus: "dag",
     steps: [
       "a large file grows a little",
@@ -88,6 +93,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a writer sends wrong parts, and misstates where a file has changed",
+    tier: "ci",
     consensus: "dag",
     lie: "corrupt",
     steps: ["every host has an update soon", "a large file grows a little"],
@@ -159,11 +165,13 @@ const stories: readonly Story[] = [
   },
   {
     says: "five callers of one appender",
+    tier: "ci",
     consensus: "dag",
     steps: ["append from five callers", "append from five callers"],
   },
   {
     says: "a planned writer is withdrawn, and a removal relies on it",
+    tier: "ci",
     consensus: "collector",
     steps: [
       "publish",
@@ -175,11 +183,13 @@ const stories: readonly Story[] = [
   },
   {
     says: "a client whose clock is slow reads from a network that stopped",
+    tier: "ci",
     consensus: "pbft",
     steps: ["publish", "the network stops, and a client's clock is slow"],
   },
   {
     says: "keys change after a quiet minute",
+    tier: "ci",
     consensus: "dag",
     steps: [
       "append by another run",
@@ -208,6 +218,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a liar keeps registers from new writers, and helps a client that writes far ahead",
+    tier: "ci",
     consensus: "dag",
     lie: "forget",
     // The liar must win a race.
@@ -285,6 +296,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a bucket is not mounted while somebody reads a file that is only there",
+    tier: "ci",
     consensus: "dag",
     steps: ["move a host's content to a bucket", { name: "the bucket is away", seed: 0 }],
   },
@@ -295,6 +307,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a writer missed a write, a liar denies it, and the two others are replaced",
+    tier: "ci",
     consensus: "dag",
     lie: "forget",
     steps: ["replace two writers while a third one lacks a register"],
@@ -307,11 +320,13 @@ const stories: readonly Story[] = [
   },
   {
     says: "a writer kept its keys in one epoch, and restarts while the next one ends",
+    tier: "ci",
     consensus: "dag",
     steps: ["a writer misses the end of one epoch, and restarts during the next"],
   },
   {
     says: "a network is refounded, refounded again, and splits",
+    tier: "ci",
     consensus: "dag",
     steps: [
       "publish",
@@ -356,6 +371,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "an embargo and a threshold key outlive an upgrade of the protocol",
+    tier: "ci",
     consensus: "dag",
     protocol: 1,
     steps: [
@@ -371,6 +387,7 @@ const stories: readonly Story[] = [
   ...[1, 2, 5].flatMap((protocol): readonly Story[] => [
     {
       says: `protocol ${protocol}: no complaint about reused ephemeral keys reveals a share`,
+      tier: "ci",
       consensus: "dag",
       lie: "scripted shares",
       protocol,
@@ -381,7 +398,7 @@ const stories: readonly Story[] = [
     },
     {
       says: `protocol ${protocol}: a writer that was replaced is exposed, and stops nobody`,
-      isSlow: true,
+      tier: "ci",
       consensus: "dag",
       lie: "scripted shares",
       protocol,
@@ -393,7 +410,7 @@ const stories: readonly Story[] = [
     },
     {
       says: `protocol ${protocol}: a key that a refounding lost keeps no epoch open`,
-      isSlow: true,
+      tier: "ci",
       consensus: "dag",
       protocol,
       steps: [
@@ -405,7 +422,7 @@ const stories: readonly Story[] = [
   ]),
   {
     says: "a writer that was cheated while it was down for hours gets a share",
-    isSlow: true,
+    tier: "ci",
     consensus: "dag",
     lie: "scripted shares",
     steps: ["the writers make a key", "the liar cheats a writer that is down for hours"],
@@ -431,6 +448,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "each of many expensive requests of one client gets its response",
+    tier: "ci",
     consensus: "dag",
     steps: ["publish", "one client sends many expensive requests"],
   },
@@ -502,7 +520,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "trees are edited under a signing rule, beside a liar",
-    isSlow: true,
     consensus: "dag",
     lie: "shares",
     steps: [
@@ -513,19 +530,16 @@ const stories: readonly Story[] = [
   },
   {
     says: "two builders outvote a third, twice",
-    isSlow: true,
     consensus: "dag",
     steps: ["two builders agree, and a third does not", "two builders agree, and a third does not"],
   },
   {
     says: "a rollback to collected content changes nothing",
-    isSlow: true,
     consensus: "dag",
     steps: ["hosts limit their retention", "a tree is rolled back after a collection"],
   },
   {
     says: "a Release has two signatures before and after an epoch ends",
-    isSlow: true,
     consensus: "dag",
     steps: [
       "the writers make a key",
@@ -549,6 +563,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a web root follows across an epoch",
+    tier: "ci",
     consensus: "dag",
     steps: [
       "a web root is exported",
@@ -575,17 +590,16 @@ const stories: readonly Story[] = [
   {
     says: "several writers push to an honest and a faulty log witness",
     consensus: "dag",
-    isSlow: true,
     steps: ["the writers make a key", "end the epoch", "outside witnesses cosign the log"],
   },
   {
     says: "a fix waits until an operator expedites it",
     consensus: "dag",
     steps: ["expedite a fix", "end the epoch", "expedite a fix", "check the network"],
-    isSlow: true,
   },
   {
     says: "no claim at any entrance keeps or restores a file that is taken down",
+    tier: "ci",
     consensus: "dag",
     steps: [
       "every entrance accepts true claims",
@@ -594,6 +608,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "the writer that clients prefer hides its pauses",
+    tier: "ci",
     consensus: "dag",
     lie: "backdate",
     preferred: "w1",
@@ -623,7 +638,6 @@ const stories: readonly Story[] = [
   {
     says: "a refounding certifies nothing, and another one follows",
     consensus: "dag",
-    isSlow: true,
     steps: [
       "lose two writers, and refound at the second attempt",
       "lose the state of writers",
@@ -632,8 +646,8 @@ const stories: readonly Story[] = [
   },
   {
     says: "a broadcast reader passes an epoch without batches",
+    tier: "ci",
     consensus: "dag",
-    isSlow: true,
     steps: ["lose two writers, and refound at the second attempt", "append by another run"],
   },
   {
@@ -653,6 +667,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a repository is maintained beside other files, also while a writer is down",
+    tier: "ci",
     consensus: "dag",
     steps: [
       "publish",
@@ -668,6 +683,7 @@ const stories: readonly Story[] = [
   },
   {
     says: "a bucket loses an upload, and is away during a collection",
+    tier: "ci",
     consensus: "dag",
     steps: [
       "move a host's content to a bucket",
@@ -677,18 +693,20 @@ const stories: readonly Story[] = [
   },
   {
     says: "content is withheld by an operator, and by a missing grant",
+    tier: "ci",
     consensus: "dag",
     steps: ["an operator erases a file, and lifts that", "a release falls due without its grant"],
   },
   {
     says: "a split loses a threshold key",
+    tier: "ci",
     consensus: "dag",
     steps: ["publish", "the writers make a key", "split the network"],
   },
   {
     says: "new writers join a refounded network that has dropped its history",
+    tier: "ci",
     consensus: "dag",
-    isSlow: true,
     steps: [
       { name: "hosts limit their retention", seed: 322001352 },
       { name: "end the epoch", seed: 659684419 },
@@ -699,7 +717,6 @@ const stories: readonly Story[] = [
   {
     says: "new writers do not report content as lost that was collected before they joined",
     consensus: "dag",
-    isSlow: true,
     steps: [
       { name: "hosts limit their retention", seed: 424105292 },
       { name: "text is inserted into a large file", seed: 524825504 },
@@ -728,10 +745,10 @@ const stories: readonly Story[] = [
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */
-export const past: readonly (Walk & { readonly isShort: boolean })[] = stories.map(
-  ({ says, steps, isSlow, ...setting }) => ({
+export const past: readonly (Walk & { readonly tier: Tier })[] = stories.map(
+  ({ says, steps, tier = "long", ...setting }) => ({
     says,
-    isShort: steps.length <= 4 && isSlow !== true,
+    tier,
     setting: { seed: 1, ...setting },
     steps: steps.map((step, i) => (typeof step === "string" ? { name: step, seed: i } : step)),
   }),

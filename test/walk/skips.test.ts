@@ -1,3 +1,4 @@
+// Tier: ci
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";

@@ -1,6 +1,7 @@
+// Tier: quick
 import assert from "node:assert/strict";
-import { test } from "node:test";
-import { draws, sampleOf, unlessAll, whenAll } from "../support/scope.ts";
+import { describe, test } from "node:test";
+import { draws, tier } from "../support/scope.ts";
 import { past } from "./past.ts";
 import { walks } from "./walks.ts";
 
@@ -25,14 +26,14 @@ const consecutive = Array.from({ length: draws(6, 6, 24) }, (_, i) => i + 1);
 const chosen = [...new Set([...varied, ...consecutive])];
 
 for (const [seeds, processes, when] of [
-  [chosen.slice(0, 2), 1, unlessAll],
-  [chosen.slice(2), 2, whenAll],
+  [chosen.slice(0, 2), 1, tier("quick")],
+  [chosen.slice(2), 2, tier("ci")],
 ] as const)
   test(`random walks over what people do, in simulated time: ${seeds.length} seeds`, when, () =>
     hold(`--steps=${steps}`, seeds, processes),
   );
 
-test("a seed gives the same walk, whatever its process has done before", whenAll, async () => {
+test("a seed gives the same walk, whatever its process has done before", tier("ci"), async () => {
   const second = ["--steps=12", "--first=8", "--count=2"];
   const alone = ["--steps=12", "--first=9", "--count=1"];
   const ends: string[] = [];
@@ -43,11 +44,7 @@ test("a seed gives the same walk, whatever its process has done before", whenAll
   assert.deepEqual(ends, [ends[0], ends[0]]);
 });
 
-for (const [length, isShort] of [
-  ["short", true],
-  ["long", false],
-] as const)
-  test(`${length} walks that once failed`, whenAll, () => {
-    const numbers = past.flatMap((walk, i) => (walk.isShort === isShort ? [i + 1] : []));
-    return hold("--past", sampleOf(numbers, isShort ? 4 : 18), 2);
-  });
+describe("walks that once failed", { concurrency: 2 }, () => {
+  for (const [i, walk] of past.entries())
+    test(walk.says, tier(walk.tier), () => hold("--past", [i + 1], 1));
+});

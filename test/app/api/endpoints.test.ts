@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -5,7 +6,7 @@ import fc from "fast-check";
 import { openAdmin } from "../../../src/app/host/node/admin.ts";
 import { openGateway } from "../../../src/app/host/node/http.ts";
 import * as api from "../../../src/app/shared/api/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { routeSurface } from "../../support/surface.ts";
 
 const routes = Object.entries(api).filter(([name]) => /(Route|Endpoint)$/.test(name)) as [
@@ -123,7 +124,7 @@ const bodies = fc.oneof(
   objectOf(fc.oneof(leaf, rows)).map(bytesOf),
 );
 
-test("no parser throws, whatever a server sends", whenAll, () => {
+test("no parser throws, whatever a server sends", tier("ci"), () => {
   const nested = Buffer.from(`{"configuration":${"[".repeat(100_000)}${"]".repeat(100_000)}}`);
   const survives = (body: Uint8Array): void => {
     for (const [name, endpoint] of routes) {

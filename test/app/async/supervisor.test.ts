@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { every, type Service, Supervisor } from "../../../src/app/shared/async/supervisor.ts";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sampleFiles } from "../../../src/app/client/audit/sample-files.ts";

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { appendFile } from "node:fs/promises";
 import { createServer, type Server } from "node:http";

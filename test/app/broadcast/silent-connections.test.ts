@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { type AddressInfo, connect, createServer, Socket } from "node:net";

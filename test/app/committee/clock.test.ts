@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OrderClock } from "../../../src/app/host/committee/time/order-clock.ts";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -9,7 +10,7 @@ import { createTestnet, formatValidGenesis } from "../../../src/app/host/setup/i
 import { parseGenesis } from "../../../src/app/shared/genesis/index.ts";
 import { defined, limits } from "../../../src/core/base/index.ts";
 import { smalti } from "../../support/hosts/net.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 interface GenesisJson {
   readonly writers: readonly object[];
@@ -80,7 +81,7 @@ for (const [what, edit] of Object.entries(edits)) {
 
 test(
   "a running network of version 1 keeps opening with such a genesis, also after a disk is lost",
-  whenAll,
+  tier("ci"),
   async (t) => {
     const { home, file } = await editedHome(t, 1, () => ({}));
     await startAndStop(home);

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { createCipheriv } from "node:crypto";
 import { Readable } from "node:stream";

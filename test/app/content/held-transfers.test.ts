@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { type TestContext, test } from "node:test";
@@ -7,7 +8,7 @@ import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { serveFor } from "../../support/http/local-server.ts";
-import { whenAll, whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { until } from "../../support/until.ts";
 
 const content = randomBytes(4_500_000);
@@ -55,7 +56,7 @@ test("a transfer for a false size delays no other fetch of that digest", {
 
 test(
   "a source just above the minimum rate gives way to another that has the blob",
-  whenAll,
+  tier("ci"),
   async (t) => {
     // It never sends the last byte, but stays fast enough for 45 s.
     const { blobs, fetcher, slow, seen } = await setUp(t, content.subarray(0, -1), content.length);
@@ -99,30 +100,26 @@ test("a source is not blamed for the wrong bytes of an earlier one", async (t) =
   assert.deepEqual([blobs.has(digest), ranges.map(Boolean)], [true, [true, false]]);
 });
 
-test(
-  "a fetch ends an overdue transfer of its update, whoever began it",
-  whenThorough,
-  async (t) => {
-    const { blobs, fetcher, slow, honest, seen } = await setUp(
-      t,
-      content.subarray(0, -1),
-      content.length,
-    );
-    const patient = new Map([
-      [decoy, 1e12],
-      [digest, content.length],
-    ]);
-    fetcher.fetch(patient, { hint: slow, changes: update }).catch(ignore);
-    await until(async () => seen.streams > 1, 5000, "both transfers run");
-    await fetcher.fetch([[digest, content.length]], { hint: honest, changes: update });
-    assert.ok(blobs.has(digest));
-    assert.ok(seen.sent < content.length - 1, "it was dropped while it was still sending");
-  },
-);
+test("a fetch ends an overdue transfer of its update, whoever began it", tier("ci"), async (t) => {
+  const { blobs, fetcher, slow, honest, seen } = await setUp(
+    t,
+    content.subarray(0, -1),
+    content.length,
+  );
+  const patient = new Map([
+    [decoy, 1e12],
+    [digest, content.length],
+  ]);
+  fetcher.fetch(patient, { hint: slow, changes: update }).catch(ignore);
+  await until(async () => seen.streams > 1, 5000, "both transfers run");
+  await fetcher.fetch([[digest, content.length]], { hint: honest, changes: update });
+  assert.ok(blobs.has(digest));
+  assert.ok(seen.sent < content.length - 1, "it was dropped while it was still sending");
+});
 
 test(
   "an attempt ends once its blob is no longer needed, though no other source has it",
-  whenAll,
+  tier("ci"),
   async (t) => {
     const { fetcher, slow, seen } = await setUp(t, Buffer.alloc(2 ** 23), 1e12);
     const isNeeded = (): boolean => seen.streams === 0;

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { IncomingRelays } from "../../../src/app/host/content/incoming-relays.ts";

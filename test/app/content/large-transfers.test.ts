@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { afterEach, describe, test } from "node:test";

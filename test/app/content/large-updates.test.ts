@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
@@ -12,7 +13,7 @@ import { tuneHeapGrowth } from "../../../src/cli/hosts/heap-growth.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, differences, EncodedChanges } from "../../../src/core/mirror/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 test("a first publish finds the differences that a comparison of trees would", () => {
   const directory = fc.constantFrom("a", "a b", "a-", "a0", "é", "😀");
@@ -65,7 +66,7 @@ test("a heap is collected early while it is large, and a writer's late while it 
   assert.deepEqual(percents, ["200", "200", "40", "40", "200"]);
 });
 
-test("a large heap is collected long before it has grown fourfold", whenAll, async () => {
+test("a large heap is collected long before it has grown fourfold", tier("ci"), async () => {
   const program = `
     import { getHeapStatistics } from "node:v8";
     import { setTimeout } from "node:timers/promises";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
@@ -10,7 +11,7 @@ import { configureServer, listenOn, treeRoutes } from "../../../src/app/host/gat
 import { limits } from "../../../src/core/base/index.ts";
 import { setClock } from "../../support/clocks.ts";
 import { MemoryHost } from "../../support/mirror/memory-host.ts";
-import { draws, whenAll } from "../../support/scope.ts";
+import { draws, tier } from "../../support/scope.ts";
 import { until } from "../../support/until.ts";
 
 const get = (path: string, ...fields: string[]): string =>
@@ -107,7 +108,7 @@ describe("requests that are answered on the bare socket", () => {
 
   test(
     "are answered in order wherever the bytes are cut, and a body is never a request",
-    whenAll,
+    tier("ci"),
     async () => {
       const withBody = get("/t/a", `Content-Length: ${hot.length}`) + hot;
       const all = [hot, hot, withBody, get("/t/b"), hot, last].join("");
@@ -120,7 +121,7 @@ describe("requests that are answered on the bare socket", () => {
     },
   );
 
-  test("are only those that Node's parser reads alike", whenAll, async () => {
+  test("are only those that Node's parser reads alike", tier("ci"), async () => {
     const odd = fc.constantFrom(
       ...["\r", "\n", "\r\n", " ", "\t", ":", "\0", "\x7f", "\xe9", "0", "?", "/", ""],
       ...["Host: b\r\n", "Range: bytes=0-1\r\n", "Accept: a/json\r\n", "Expect: 100-continue\r\n"],
@@ -201,7 +202,7 @@ describe("requests that are answered on the bare socket", () => {
     assert.equal(destroy.mock.callCount(), 0, "a closed connection is forgotten");
   });
 
-  test("do not lift the back-pressure on an upload that follows", whenAll, async () => {
+  test("do not lift the back-pressure on an upload that follows", tier("ci"), async () => {
     const { client, own } = await connection();
     const body = Buffer.alloc(32 * 2 ** 20);
     const fields = `Content-Type: application/vnd.smalti.stream\r\nContent-Length: ${body.length}`;

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
@@ -17,7 +18,7 @@ import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, type Entry } from "../../../src/core/mirror/index.ts";
 import { setClock } from "../../support/clocks.ts";
 import { MemoryHost } from "../../support/mirror/memory-host.ts";
-import { draws, whenAll } from "../../support/scope.ts";
+import { draws, tier } from "../../support/scope.ts";
 
 const get = (path: string, ...fields: string[]): string =>
   `GET ${path} HTTP/1.1\r\n${["Host: a", ...fields].join("\r\n")}\r\n\r\n`;
@@ -87,7 +88,7 @@ async function serve(t: TestContext, change: (host: TreeHost) => Partial<TreeHos
 const etag = `"${sha256Text("first")}"`;
 const [before, then] = [new Date(0).toUTCString(), new Date(1000).toUTCString()];
 
-test("a file gets the same response with and without the framework", whenAll, async (t) => {
+test("a file gets the same response with and without the framework", tier("ci"), async (t) => {
   const { talk } = await serve(t);
   const paths = [
     ...["d/a~1.deb", "d/a%7e1.deb", "d/page.html", "link", "dir/a~1.deb", "empty", "large"],
@@ -207,7 +208,7 @@ test("a client that ends its side during a read gets its response", async (t) =>
   assert.match(String(await buffer(client)), /^HTTP\/1.1 200 OK.*second$/s);
 });
 
-test("a lookup that decodes one entry finds what the full decoder finds", whenAll, () => {
+test("a lookup that decodes one entry finds what the full decoder finds", tier("ci"), () => {
   const name = fc.oneof(fc.stringMatching(/^[a-cé\ufeff]{1,3}$/), fc.stringMatching(/^x{22,26}$/));
   const entry = fc.oneof(
     // The encoding of an entry, inside another one.

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
@@ -8,7 +9,7 @@ import { accountabilityRoutes } from "../../../src/app/host/accountability/index
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
 import { limits, ok } from "../../../src/core/base/index.ts";
 import { setClock } from "../../support/clocks.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 /** A server behind a trusted proxy on loopback. Each request to `/work/NAME` takes a whole time slice of a false clock. */
 class Gateway {
@@ -107,7 +108,7 @@ test("requests of a client that has left are not served", async (t) => {
 
 test(
   "beyond its queue, a client gets 503 with Retry-After, and others are served",
-  whenAll,
+  tier("ci"),
   async (t) => {
     const gateway = new Gateway(t);
     const { server } = gateway;

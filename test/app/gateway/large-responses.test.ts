@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { Readable } from "node:stream";

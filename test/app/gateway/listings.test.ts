@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Listings, pageEntriesMax } from "../../../src/app/host/gateway/files/listings.ts";
@@ -5,7 +6,7 @@ import { directoryPage } from "../../../src/app/host/gateway/pages/listing.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, type Entry, MissingNodeError } from "../../../src/core/mirror/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 describe("listings", () => {
   const nodes = new Map<Digest, Uint8Array>();
@@ -32,7 +33,7 @@ describe("listings", () => {
 
   test(
     "a long listing comes in pages, in name order, and its nodes are read once",
-    whenAll,
+    tier("ci"),
     async () => {
       const [root, listings] = [directoryOf(2 * pageEntriesMax + 5), new Listings()];
       reads = 0;
@@ -59,7 +60,7 @@ describe("listings", () => {
     },
   );
 
-  test("building a listing does not block the event loop", whenAll, async () => {
+  test("building a listing does not block the event loop", tier("ci"), async () => {
     const root = directoryOf(20_000);
     let turns = 0;
     const tick = setInterval(() => turns++, 1);

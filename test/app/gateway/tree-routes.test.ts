@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
@@ -7,14 +8,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { getBytes } from "../../../src/app/shared/http/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { needTools, runTool } from "../../support/tools.ts";
 
 const client = new URL("../../../src/app/shared/http/index.js", import.meta.url);
 
 test(
   "HTTPS needs a trusted certificate for the host's name, and reuses its connection",
-  whenAll,
+  tier("ci"),
   async (t) => {
     needTools("openssl");
     const directory = await mkdtemp(join(tmpdir(), "smalti-https-"));

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { readdirSync, statSync } from "node:fs";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import {
@@ -19,7 +20,7 @@ import { loginIn } from "../../../src/app/shared/import/netrc.ts";
 import { proxyOf } from "../../../src/app/shared/import/proxy.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { serveFor } from "../../support/http/local-server.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 type Handler = (request: IncomingMessage, response: ServerResponse) => void;
 
@@ -106,7 +107,7 @@ describe("what web servers answer", () => {
     response.write(half, () => void response.socket?.end());
   };
 
-  test("a broken transfer goes on where it ended", whenAll, async () => {
+  test("a broken transfer goes on where it ended", tier("ci"), async () => {
     // More than all buffers on the way hold, so that the client has read a part when the connection ends.
     const large = Buffer.from("0123456789".repeat(3_200_000));
     const starts: number[] = [];
@@ -296,7 +297,7 @@ describe("what web servers answer", () => {
     assert.deepEqual(paths, names);
   });
 
-  test("a listing whose pages never end is refused", whenAll, async () => {
+  test("a listing whose pages never end is refused", tier("ci"), async () => {
     let pages = 0;
     await assert.rejects(
       imported(

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { createServer, type Server } from "node:http";

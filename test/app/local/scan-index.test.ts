@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -28,7 +29,7 @@ import {
   type Leaf,
   loadNode,
 } from "../../../src/core/mirror/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 /** A directory, its caches, and a server that has every tree that the directory has been. */
 class Site {
@@ -189,7 +190,7 @@ const wideChanges: Readonly<Record<number, (site: Site) => void>> = {
 
 test(
   "an index has the root of its tree, and the differences to any other, removals first",
-  whenAll,
+  tier("ci"),
   async (t) => {
     const [site, random] = [new Site(t), new Prng(7)];
     const roots: (Digest | undefined)[] = [undefined];
@@ -211,7 +212,7 @@ test(
   },
 );
 
-test("a list of all changed paths gives the differences of a walk", whenAll, async (t) => {
+test("a list of all changed paths gives the differences of a walk", tier("ci"), async (t) => {
   const [site, random] = [new Site(t), new Prng(11)];
   let before: Digest | undefined;
   for (const run of range(40)) {

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import type { ServerResponse } from "node:http";
 import { describe, type TestContext, test } from "node:test";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -6,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { foreignKeyIn } from "../../../src/app/client/publish/foreign-keys.ts";
 import { listFiles } from "../../support/local-files.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { needTools } from "../../support/tools.ts";
 
 const script = `
@@ -32,7 +33,7 @@ cat ../gnupg/private-keys-v1.d/* > agent.sec
 
 test(
   "the private keys of real programs are recognised, and their public keys are not",
-  whenAll,
+  tier("ci"),
   (t) => {
     needTools("openssl", "ssh-keygen", "minisign", "signify-openbsd", "gpg");
     const cwd = mkdtempSync(join(tmpdir(), "smalti-keys-"));

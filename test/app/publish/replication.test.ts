@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isAdvancing } from "../../../src/app/client/publish/replication.ts";

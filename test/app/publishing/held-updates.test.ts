@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -8,7 +9,7 @@ import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { EncodedChanges, encodeChanges } from "../../../src/core/mirror/index.ts";
 import { put } from "../../support/mirror/mirror-replica.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 test("a writer votes only once it withholds no file of an update, and has checked all of them", async () => {
   const list = new EncodedChanges(
@@ -94,7 +95,7 @@ test("a fetch does not end with an earlier one whose files were removed meanwhil
 
 test(
   "a fetch that can do without a file does not wait forever with one that cannot",
-  whenAll,
+  tier("ci"),
   async (t) => {
     const bytes = encodeChanges({ tree: "t", baseHeight: 0, changes: [put("f", "x")] });
     const [blobs, ref] = [new SimBlobStore(), { digest: sha256(bytes), bytes: bytes.length }];

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -17,7 +18,7 @@ import {
 import type { BlobStore } from "../../../src/io/ports/index.ts";
 import { must, put } from "../../support/clients/ecosystem.ts";
 import { Upstream } from "../../support/http/upstream.ts";
-import { whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { needing, needTools } from "../../support/tools.ts";
 
 describe("a writer that witnesses imports", needing("git"), () => {
@@ -86,7 +87,7 @@ describe("a writer that witnesses imports", needing("git"), () => {
     );
   });
 
-  test("outlasts a document that exhausts the memory of its parser", whenThorough, async () => {
+  test("outlasts a document that exhausts the memory of its parser", tier("long"), async () => {
     await put(join(work, "npm/huge/index.json"), `[${"{},".repeat(20e6)}0]`);
     assert.match(
       await reported("npm", `${upstream.url}/npm`, "huge/index.json"),

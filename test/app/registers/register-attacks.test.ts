@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, type TestContext, test } from "node:test";
 import type { SimStateStore } from "../../../sim/kernel/stores.ts";
@@ -25,7 +26,7 @@ import {
   until,
 } from "../../support/registers/register-committees.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const all = [0, 1, 2, 3];
 const text = (record: RegisterRecord | undefined): string =>
@@ -157,7 +158,7 @@ describe("a client's register operations while one of four servers lies", () => 
     }
   });
 
-  test("a listing ends although the liar invents names without end", whenAll, async (t) => {
+  test("a listing ends although the liar invents names without end", tier("ci"), async (t) => {
     const net = new RegisterServers();
     askLiarFirst(t);
     writeAll(net, ["a", "1"], ["b", "2"]);
@@ -184,7 +185,7 @@ describe("a client's register operations while one of four servers lies", () => 
   });
 });
 
-test("a listing is complete although one server lacks half of the names", whenAll, async () => {
+test("a listing is complete although one server lacks half of the names", tier("ci"), async () => {
   const net = new RegisterServers();
   const names = Array.from(
     { length: 2 * limits.registersListedMax + 40 },

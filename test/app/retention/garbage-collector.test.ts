@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -17,7 +18,7 @@ import { encodeLeaf } from "../../../src/core/mirror/leaves.ts";
 import { encodeOutcome } from "../../../src/core/mirror/records.ts";
 import { encodeSigning, type Signing } from "../../../src/core/mirror/threshold/key-state.ts";
 import { realSigner } from "../../support/consensus/dag-world.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { changeTo, digestOfText, RetainingHost } from "../../support/storage/retaining-host.ts";
 
 const dayMs = 86_400_000;
@@ -133,7 +134,7 @@ test("nor does one that cannot read a directory", async () => {
 
 test(
   "property: a collection keeps exactly the mirrored files of retained heights",
-  whenAll,
+  tier("ci"),
   async () => {
     // With forty names, directories change between one bucket and several.
     const path = fc
@@ -177,7 +178,7 @@ test("content that a height names again during the sweep stays", async () => {
 
 test(
   "a periodic run reads only what the dropped heights changed, until that is worth a collection",
-  whenAll,
+  tier("ci"),
   async () => {
     const host = new RetainingHost({ retain: { heights: "2" } });
     const files = (count: number, version: string): Record<string, string> =>
@@ -206,7 +207,7 @@ test(
 
 test(
   "a periodic run collects if a retained height was skipped, although there is no garbage",
-  whenAll,
+  tier("ci"),
   async () => {
     const host = new RetainingHost({ retain: { heights: "2" } });
     const files = Array.from({ length: 4000 }, (_, i) => [`${i % 400}/${i}`, `content ${i}`]);

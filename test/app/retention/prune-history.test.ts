@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimDisk, SimStateStore } from "../../../sim/index.ts";
@@ -24,7 +25,7 @@ import {
 } from "../../../src/core/mirror/index.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { held, Replica, update } from "../../support/mirror/mirror-replica.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { changeTo, RetainingHost } from "../../support/storage/retaining-host.ts";
 
 const [admin, alice] = ["admin", "alice"].map((name) => fakeSigner(name)) as [Signer, Signer];
@@ -122,7 +123,7 @@ function sendRandom(hosts: readonly Host[], stages: Map<string, StageLink>, rand
 
 test(
   "hosts agree on states and snapshots, whatever history they have dropped or never had",
-  whenAll,
+  tier("ci"),
   async () => {
     for (const seed of [1, 2]) {
       const [random, stages] = [new Prng(seed), new Map<string, StageLink>()];

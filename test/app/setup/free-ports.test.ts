@@ -1,3 +1,4 @@
+// Tier: ci, own-process
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createServer } from "node:net";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
@@ -6,7 +7,7 @@ import { defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { type Leaf, rulesForPath, signingRules } from "../../../src/core/mirror/index.ts";
 import { ThresholdWorld } from "../../support/mirror/threshold-world.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const key = "ab".repeat(32) as PublicKey;
 const patterns = [
@@ -117,7 +118,7 @@ test("version 4 links the signatures of a link, or leaves it the publisher's", a
   }
 });
 
-test("rules that earlier releases cannot read are refused before version 4", whenAll, () => {
+test("rules that earlier releases cannot read are refused before version 4", tier("ci"), () => {
   for (const protocol of [3, 4]) {
     const world = new ThresholdWorld(4, 1, { protocol });
     world.change({ kind: "joint-key", name: "k" });

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ResendSchedule } from "../../../src/app/host/signing/resend-schedule.ts";

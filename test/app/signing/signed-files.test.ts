@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
@@ -6,7 +7,7 @@ import { signFiles } from "../../../src/app/shared/signatures/signed-files.ts";
 import type { PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import type { Change, Leaf, SignatureForm } from "../../../src/core/mirror/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const key = "ab".repeat(32) as PublicKey;
 const text = Buffer.from("a text\n");
@@ -71,7 +72,7 @@ test("deleted files take along the signatures that there are, and no others", as
 
 test(
   "more signatures than an update can hold are refused before anything is signed",
-  whenAll,
+  tier("ci"),
   async () => {
     const files = Array.from({ length: 600_000 }, (_, i) => added(`f${i}`));
     const counts: number[] = [];

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { scheduleSigning } from "../../../src/app/host/signing/signing-scheduler.ts";

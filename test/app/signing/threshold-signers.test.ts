@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -15,7 +16,7 @@ import {
 import { cpuMs } from "../../support/cpu-time.ts";
 import { ThresholdHosts } from "../../support/mirror/threshold-hosts.ts";
 import { verifier } from "../../support/mirror/threshold-world.ts";
-import { draws, whenAll } from "../../support/scope.ts";
+import { draws, tier } from "../../support/scope.ts";
 import { until } from "../../support/until.ts";
 
 const deleted = ({ path }: Change): Change => ({ path, leaf: undefined, expect: "anything" });
@@ -64,14 +65,14 @@ describe("writers that sign together", () => {
     ));
 
   // In a long list, the removal of a short name says what is there.
-  test("a deletion of many short names meanwhile is none either", whenAll, () =>
+  test("a deletion of many short names meanwhile is none either", tier("ci"), () =>
     deleteWhileRenewed(
       Array.from({ length: 100 }, (_, i) => `dists/${i}/Release`),
       15,
     ),
   );
 
-  test("nor one that meets another signature, which is then put back", whenAll, async (t) => {
+  test("nor one that meets another signature, which is then put back", tier("ci"), async (t) => {
     const { world } = hosts;
     hosts.rule("archive", "sign:ssh:files/*");
     const files = await Promise.all(Array.from({ length: 70 }, (_, i) => hosts.file(`${i}`, "a")));
@@ -104,7 +105,7 @@ describe("writers that sign together", () => {
     assert.equal(hosts.files.size, 0);
   });
 
-  test("a file that is deleted soon after it appeared is gone in seconds", whenAll, async () => {
+  test("a file that is deleted soon after it appeared is gone in seconds", tier("ci"), async () => {
     hosts.rule("archive", "sign:ssh:files/*");
     for (let i = 0; i < draws(0, 8, 40); i++) {
       const file = await hosts.file(`f${i}`, "text");
@@ -116,7 +117,7 @@ describe("writers that sign together", () => {
     }
   });
 
-  test("files that are deleted while others are signed get none any more", whenAll, async () => {
+  test("files that are deleted while others are signed get none any more", tier("ci"), async () => {
     const names = Array.from({ length: 240 }, (_, i) => `a-file-with-an-ordinary-name-${i}`);
     const files = await Promise.all(names.map((name) => hosts.file(name, name)));
     assert.equal(await hosts.publish(...files), "published");

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdir, readdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,7 +9,7 @@ import { protocolVersions } from "../../../src/core/base/index.ts";
 import { type Ran, smalti, until } from "../../support/hosts/net.ts";
 import { turnWith, unpackRelease } from "../../support/hosts/released.ts";
 import { assertSignify } from "../../support/hosts/signify.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { contentNames } from "../../support/storage/large-files.ts";
 
 for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasKey = false } of [
@@ -94,14 +95,14 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
       assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
     });
 
-    test("its receipts and proofs verify", whenAll, async () => {
+    test("its receipts and proofs verify", tier("ci"), async () => {
       await must("verify", "--receipt", "receipt.json");
       await writeFile(join(work, "small.txt"), text);
       await must("proof", "check", "small.tlog-proof", "small.txt");
       assert.match(await must("find", "small.txt", ...state()), /^newest: files\/small\.txt/);
     });
 
-    test("takes new updates and messages", whenAll, async () => {
+    test("takes new updates and messages", tier("ci"), async () => {
       await mkdir(join(work, "new"));
       await writeFile(join(work, "new", "new.txt"), "new\n");
       const key = ["--key", join(work, "net", "keys", "publisher.json")];
@@ -120,7 +121,7 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
 
     test(
       "its writer moves to another address, with a new epoch, and keeps the registers",
-      whenAll,
+      tier("ci"),
       async () => {
         const sign = ["--sign-with", join(work, "net", "keys", "administrator.json"), ...state()];
         await must("member", "describe", "w0", "--http", writer.http, ...sign);
@@ -138,19 +139,26 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
       },
     );
 
-    test("its writer rebuilds a lost state in that epoch, and signs again", whenAll, async () => {
-      const { height, stateDigest, epoch } = writer.status();
-      await writer.stop();
-      await rm(join(work, "net", "w0", "data", "state"), { recursive: true });
-      writer = await startNode(join(work, "net", "w0"));
-      await until(() => writer.status().height === height, 20_000, "its state is back");
-      assert.deepEqual([writer.status().stateDigest, writer.status().epoch], [stateDigest, epoch]);
-      await must("log", "append", "five", ...state());
-      const told = await must("log", "tail", "--count", String(tail), ...state());
-      assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
-    });
+    test(
+      "its writer rebuilds a lost state in that epoch, and signs again",
+      tier("ci"),
+      async () => {
+        const { height, stateDigest, epoch } = writer.status();
+        await writer.stop();
+        await rm(join(work, "net", "w0", "data", "state"), { recursive: true });
+        writer = await startNode(join(work, "net", "w0"));
+        await until(() => writer.status().height === height, 20_000, "its state is back");
+        assert.deepEqual(
+          [writer.status().stateDigest, writer.status().epoch],
+          [stateDigest, epoch],
+        );
+        await must("log", "append", "five", ...state());
+        const told = await must("log", "tail", "--count", String(tail), ...state());
+        assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
+      },
+    );
 
-    test("upgrades to the newest protocol version, with all that it has", whenAll, async () => {
+    test("upgrades to the newest protocol version, with all that it has", tier("ci"), async () => {
       const sign = ["--sign-with", join(work, "net", "keys", "administrator.json"), ...state()];
       const publisher = ["--key", join(work, "net", "keys", "publisher.json"), ...state()];
       const isUpgraded = (): boolean =>
@@ -163,7 +171,7 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
     });
 
     if (hasKey) {
-      test("its threshold key still signs", whenAll, async () => {
+      test("its threshold key still signs", tier("ci"), async () => {
         const key = await readFile(join(work, "kept.pub"), "utf8");
         assertSignify(key, "signed\n", await must("cat", "signed/text.sig", ...state()));
         await writeFile(join(work, "text"), "signed again\n");
@@ -231,7 +239,7 @@ describe("data of the first release", () => {
   });
 });
 
-test("data of a newer release are refused, with the next step", whenAll, async (t) => {
+test("data of a newer release are refused, with the next step", tier("ci"), async (t) => {
   t.after(await turnWith("72dbc73"));
   const work = await unpackRelease("72dbc73");
   try {

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
 import { EventEmitter, once } from "node:events";

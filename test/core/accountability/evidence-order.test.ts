@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
 import fc from "fast-check";
@@ -40,7 +41,7 @@ import {
   withoutSurplus,
 } from "../../support/mirror/evidence-cast.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const cast = castOf();
 const { network, verifier, signer } = cast;
@@ -148,7 +149,7 @@ describe("ordered evidence", () => {
 
   test(
     "proofs against invented readers evict only the oldest of the same reporter",
-    whenAll,
+    tier("ci"),
     () => {
       const most = limits.readerProofsPerWriterMax;
       const against = (reader: number): Uint8Array =>

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
@@ -29,7 +30,7 @@ import {
   rootOfText,
   served,
 } from "../../support/mirror/evidence-cast.ts";
-import { sampled, whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const cast = castOf();
 const kinds = Object.keys(misbehaviours) as readonly (keyof typeof misbehaviours)[];
@@ -173,7 +174,7 @@ describe("nobody is convicted for", () => {
     refused({ kind: "contradicting-checkpoint", author: slot(3).author, size: 6, first, second });
   });
 
-  test("any combination of honestly signed statements", whenAll, () => {
+  test("any combination of honestly signed statements", tier("ci"), () => {
     const works = honestWorks(cast, castOf(4, { name: "another" }));
     fc.assert(
       fc.property(works, (evidence) => {
@@ -184,7 +185,7 @@ describe("nobody is convicted for", () => {
     );
   });
 
-  test("any combination of honestly signed statements with changed bytes", whenAll, () => {
+  test("any combination of honestly signed statements with changed bytes", tier("ci"), () => {
     const works = honestWorks(cast, castOf(4, { name: "another" }));
     fc.assert(
       fc.property(works, edits, (evidence, edit) => {
@@ -320,7 +321,7 @@ describe("valid evidence with changed bytes", () => {
   for (const kind of kinds) {
     test(
       `${kind}: changes convict the same offender of the same offence, or nobody`,
-      sampled(kind === "equivocation"),
+      kind === "equivocation" ? {} : tier("ci"),
       () => {
         const wire = encodeEvidence(cast.network, evidenceOf(kind, cast));
         const truth = judge(wire, cast.court);

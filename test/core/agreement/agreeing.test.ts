@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Ceremony, CeremonyParticipant } from "../../../src/core/agreement/index.ts";
@@ -5,7 +6,7 @@ import { encodeBundle, signStatement } from "../../../src/core/agreement/message
 import { type Digest, Prng } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { fakeSigner, fakeVerifier } from "../../support/consensus/dag-world.ts";
-import { isThorough, whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const bytesOf = (text: string): Uint8Array => Buffer.from(text);
 const signers = Array.from({ length: 10 }, (_, i) => fakeSigner(`p${i}`));
@@ -78,27 +79,30 @@ test("without cheaters, everybody has all values after two rounds", () => {
   }
 });
 
-test("all honest participants agree on every value, whatever up to f others do", whenAll, () => {
-  const most = new Map<string, number>();
-  for (const n of isThorough ? [4, 7, 10] : [4, 7])
-    for (let cheaters = 0; cheaters <= (n - 1) / 3; cheaters++)
-      for (let seed = 0; seed < 25; seed++) {
-        const { round, outcomes } = run(n, cheaters, seed);
-        const name = `n=${n}, ${cheaters} cheat, seed ${seed}`;
-        for (const one of outcomes) assert.deepEqual(one, outcomes[0], name);
-        for (let i = 0; i < n - cheaters; i++) assert.equal(outcomes[0]?.[i], `value ${i}`, name);
-        const key = `${n}/${cheaters}`;
-        most.set(key, Math.max(most.get(key) ?? 0, round));
-        assert.ok(round <= Math.floor((n - 1) / 3) + 3, name);
-        assert.equal(run(n, cheaters, seed, "silent").round, 2, "silent ones cost no time");
-      }
-  // docs/spec/genesis.md shows these.
-  const worst = { "4/0": 2, "4/1": 4, "7/0": 2, "7/1": 5, "7/2": 5 };
-  assert.deepEqual(Object.fromEntries(most), {
-    ...worst,
-    ...(isThorough ? { "10/0": 2, "10/1": 6, "10/2": 6, "10/3": 6 } : {}),
-  });
-});
+// docs/spec/genesis.md shows the most rounds for each number of cheaters.
+for (const [n, worst, when] of [
+  [4, [2, 4], tier("ci")],
+  [7, [2, 5, 5], tier("ci")],
+  [10, [2, 6, 6, 6], tier("long")],
+] as const)
+  test(
+    `all honest participants of ${n} agree on every value, whatever up to f others do`,
+    when,
+    () => {
+      const most: number[] = [];
+      for (let cheaters = 0; cheaters <= (n - 1) / 3; cheaters++)
+        for (let seed = 0; seed < 25; seed++) {
+          const { round, outcomes } = run(n, cheaters, seed);
+          const name = `n=${n}, ${cheaters} cheat, seed ${seed}`;
+          for (const one of outcomes) assert.deepEqual(one, outcomes[0], name);
+          for (let i = 0; i < n - cheaters; i++) assert.equal(outcomes[0]?.[i], `value ${i}`, name);
+          most[cheaters] = Math.max(most[cheaters] ?? 0, round);
+          assert.ok(round <= Math.floor((n - 1) / 3) + 3, name);
+          assert.equal(run(n, cheaters, seed, "silent").round, 2, "silent ones cost no time");
+        }
+      assert.deepEqual(most, worst);
+    },
+  );
 
 /** Two of seven hide a quorum for a value, and show it to one of the others in some round. Returns what all decide. */
 function hide(until: number, padding: number): readonly CeremonyParticipant[] {

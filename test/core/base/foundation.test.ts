@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { createHash, sign } from "node:crypto";
 import { describe, test } from "node:test";

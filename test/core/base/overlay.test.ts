@@ -1,8 +1,9 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { KeySpaceMap, Overlay } from "../../../src/core/base/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const key = fc.tuple(fc.constantFrom("a", "b", "n"), fc.nat(20)).map(([kind, n]) => `${kind}/${n}`);
 const entry = fc.tuple(key, fc.option(fc.nat(9), { nil: undefined }));
@@ -22,7 +23,7 @@ const part = fc.oneof(
 
 test(
   "property: an overlay returns the newest value of each key, copied or adopted",
-  whenAll,
+  tier("ci"),
   () => {
     fc.assert(
       fc.property(fc.array(part, { maxLength: 8 }), key, key, (parts, start, end) => {

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author, Prng } from "../../../src/core/base/index.ts";
@@ -14,7 +15,7 @@ import {
   relayedBytesMax,
 } from "../../../src/core/broadcast/relay-messages.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 /** One way from a writer to another takes this long, milliseconds. */
 const hopMs = 20;
@@ -253,43 +254,47 @@ describe("messages that writers pass on for one another", () => {
     assert.deepEqual(writers.textsAt(Author(1)), ["0:again", "0:again"]);
   });
 
-  test("floods of announcements, and of frames that nobody announced, are bounded", whenAll, () => {
-    const host = spreadingOf(0, 7);
-    const hear = (peer: number, message: RelayMessage) => {
-      const heard = host.receive(Author(peer), encodeRelayMessage(message), 0);
-      assert.ok(heard.ok);
-      return heard.value.outgoing;
-    };
-    for (const peer of [1, 2, 3, 4, 5, 6]) hear(peer, { type: "relays" });
-    for (let i = 0; i < 500; i++)
-      hear(1, { type: "notice", digest: sha256(Buffer.from(`nothing ${i}`)) });
-    assert.equal(host.poll(1000).length, 64);
-    const frame = Buffer.alloc(relayedBytesMax, 7);
-    const relayed = {
-      type: "relayed",
-      from: Author(3),
-      frame,
-      to: [Author(1), Author(4)],
-    } as const;
-    const notice = { type: "notice", digest: sha256(frame) } as const;
-    assert.equal(hear(2, relayed).length, 0, "nobody knows yet that writer 3 said it");
-    assert.equal(hear(3, notice).length, 2);
-    // Neither is passed on again, however often it comes.
-    for (let i = 0; i < 50; i++)
-      assert.equal(hear(3, notice).length + hear(2, relayed).length + hear(3, relayed).length, 0);
-    for (let i = 0; i < 100; i++)
-      hear(3, { ...relayed, frame: Buffer.from(`${i}`.repeat(i % 2 === 0 ? 100_000 : 1)) });
-    const twice = { ...relayed, to: [Author(1), Author(1)] } as const;
-    assert.ok(!host.receive(Author(3), encodeRelayMessage(twice), 0).ok);
-    // A frame that is kept no longer is known nevertheless.
-    for (let i = 0; i < 20; i++) {
-      const other = { ...relayed, frame: Buffer.alloc(relayedBytesMax, i + 20) };
-      assert.equal(hear(3, other).length, 2);
-    }
-    for (let i = 0; i < 20; i++)
-      hear(3, { type: "notice", digest: sha256(Buffer.alloc(relayedBytesMax, i + 20)) });
-    assert.equal(host.poll(1_000_000).length, 64, "none of them is requested");
-    const { size, most } = host.bounds;
-    assert.ok(size <= most && most < 64_000_000, `${size} of ${most}`);
-  });
+  test(
+    "floods of announcements, and of frames that nobody announced, are bounded",
+    tier("ci"),
+    () => {
+      const host = spreadingOf(0, 7);
+      const hear = (peer: number, message: RelayMessage) => {
+        const heard = host.receive(Author(peer), encodeRelayMessage(message), 0);
+        assert.ok(heard.ok);
+        return heard.value.outgoing;
+      };
+      for (const peer of [1, 2, 3, 4, 5, 6]) hear(peer, { type: "relays" });
+      for (let i = 0; i < 500; i++)
+        hear(1, { type: "notice", digest: sha256(Buffer.from(`nothing ${i}`)) });
+      assert.equal(host.poll(1000).length, 64);
+      const frame = Buffer.alloc(relayedBytesMax, 7);
+      const relayed = {
+        type: "relayed",
+        from: Author(3),
+        frame,
+        to: [Author(1), Author(4)],
+      } as const;
+      const notice = { type: "notice", digest: sha256(frame) } as const;
+      assert.equal(hear(2, relayed).length, 0, "nobody knows yet that writer 3 said it");
+      assert.equal(hear(3, notice).length, 2);
+      // Neither is passed on again, however often it comes.
+      for (let i = 0; i < 50; i++)
+        assert.equal(hear(3, notice).length + hear(2, relayed).length + hear(3, relayed).length, 0);
+      for (let i = 0; i < 100; i++)
+        hear(3, { ...relayed, frame: Buffer.from(`${i}`.repeat(i % 2 === 0 ? 100_000 : 1)) });
+      const twice = { ...relayed, to: [Author(1), Author(1)] } as const;
+      assert.ok(!host.receive(Author(3), encodeRelayMessage(twice), 0).ok);
+      // A frame that is kept no longer is known nevertheless.
+      for (let i = 0; i < 20; i++) {
+        const other = { ...relayed, frame: Buffer.alloc(relayedBytesMax, i + 20) };
+        assert.equal(hear(3, other).length, 2);
+      }
+      for (let i = 0; i < 20; i++)
+        hear(3, { type: "notice", digest: sha256(Buffer.alloc(relayedBytesMax, i + 20)) });
+      assert.equal(host.poll(1_000_000).length, 64, "none of them is requested");
+      const { size, most } = host.bounds;
+      assert.ok(size <= most && most < 64_000_000, `${size} of ${most}`);
+    },
+  );
 });

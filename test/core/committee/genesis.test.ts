@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { algorithms, formatGenesis, parseGenesis } from "../../../src/app/shared/genesis/index.ts";

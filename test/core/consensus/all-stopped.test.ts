@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DagWorld, ruleOf } from "../../support/consensus/dag-world.ts";

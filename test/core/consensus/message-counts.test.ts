@@ -1,8 +1,9 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collector, isPbftMessage, pbft } from "../../../src/core/pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
-import { sampled } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 /** Frames of the algorithm for one decision without faults. The payload is sent to all, apart from the votes. */
 const formulas = {
@@ -14,7 +15,7 @@ for (const algorithm of [pbft, collector])
   for (const n of [4, 7, 10, 13])
     test(
       `${algorithm.name}, n = ${n}: a decision has the expected message count`,
-      sampled(n <= 7),
+      n <= 7 ? {} : tier("ci"),
       async () => {
         const faults = { n, f: (n - 1) / 3, c: 0, k: 0 };
         const net = new ConformanceNet({ algorithm, parameters: {}, faults }, n);

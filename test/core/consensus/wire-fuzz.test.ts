@@ -1,16 +1,17 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { decodeMessage, encodeMessage } from "../../../sim/index.ts";
 import { fuzz, plainMessages } from "../../support/consensus/wire-fuzz.ts";
-import { draws, isThorough } from "../../support/scope.ts";
+import { draws } from "../../support/scope.ts";
 
 const file = new URL("../../../../test/campaign/wire-corpus.json", import.meta.url);
 const corpus = (JSON.parse(readFileSync(file, "utf8")) as string[]).map((hex) =>
   Buffer.from(hex, "hex"),
 );
 /** Takes some seconds. `npm run fuzz` runs for as long as it is told to. */
-const frames = draws(200, isThorough ? 3000 : 1000, 8000);
+const frames = draws(200, 3000, 8000);
 
 test("the fuzzer starts with every kind of message", () => {
   const types = plainMessages().map((message) => {

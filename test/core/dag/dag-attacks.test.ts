@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Author, Digest, limits, Round } from "../../../src/core/base/index.ts";
@@ -32,7 +33,7 @@ import { DagNet } from "../../support/consensus/dag-net.ts";
 import { cheaterWorld, ranNet, twinChain } from "../../support/consensus/dag-siege.ts";
 import { storm } from "../../support/consensus/dag-storm.ts";
 import { fakeVerifier, ruleOf } from "../../support/consensus/dag-world.ts";
-import { isForCoverage, isQuick, sampleOf, whenAll } from "../../support/scope.ts";
+import { isForCoverage, tier } from "../../support/scope.ts";
 
 const three = ruleOf("three", 4, 1);
 
@@ -199,7 +200,7 @@ test("the leader time-out ends although the clock stepped back an hour", () => {
   );
 });
 
-test("after state transfer a host asks for the tips it dropped while it lagged", whenAll, () => {
+test("after state transfer a host asks for the tips it dropped while it lagged", tier("ci"), () => {
   const { net, range } = ranNet((k) => `m${k}`, 200);
   assert.ok(
     range.commits.length > limits.commitLagMax,
@@ -298,7 +299,7 @@ test("a cheating writer cannot fill the graph with twins that no correct writer 
   );
 });
 
-test("each writer's blocks that wait for parents are bounded in bytes", whenAll, () => {
+test("each writer's blocks that wait for parents are bounded in bytes", tier("ci"), () => {
   const config = configOf(three);
   const machine = machineOf(config, 0);
   const invented = (round: number, author: number): Ref => ({
@@ -411,16 +412,21 @@ const stormRules = [
   ruleOf("dual", 7, 1, 1, 1),
   ruleOf("two", 6, 1),
 ];
-for (const rule of isQuick || isForCoverage ? [three] : sampleOf(stormRules, 2)) {
-  test(`${rule.name} n=${rule.n}: crashes and twins leave one complete order, and quiet`, () => {
-    let commits = 0;
-    let adopted = 0;
-    for (let seed = 1; seed <= 6; seed++) {
-      const outcome = storm(rule, seed);
-      commits += outcome.commits;
-      adopted += outcome.adopted;
-    }
-    assert.ok(adopted > 0, "some hosts adopted certified commits");
-    assert.ok(commits > 100, `only ${commits} commits`);
-  });
+for (const [i, rule] of (isForCoverage ? [three] : stormRules).entries()) {
+  const when = rule === three ? {} : tier(i % 2 === 0 ? "ci" : "long");
+  test(
+    `${rule.name} n=${rule.n}: crashes and twins leave one complete order, and quiet`,
+    when,
+    () => {
+      let commits = 0;
+      let adopted = 0;
+      for (let seed = 1; seed <= 6; seed++) {
+        const outcome = storm(rule, seed);
+        commits += outcome.commits;
+        adopted += outcome.adopted;
+      }
+      assert.ok(adopted > 0, "some hosts adopted certified commits");
+      assert.ok(commits > 100, `only ${commits} commits`);
+    },
+  );
 }

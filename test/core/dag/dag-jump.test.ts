@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { interceptOutgoing, ownBlock } from "../../../sim/adversaries/adversary.ts";

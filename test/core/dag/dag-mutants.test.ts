@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkRule } from "../../../src/core/dag/commit-rule.ts";
@@ -5,7 +6,7 @@ import { mayStall } from "../../../src/core/dag/index.ts";
 import { mutants, rows, slowMutants, withoutWeakRung } from "../../support/consensus/dag-rows.ts";
 import { disagreement, optionsOf, type Row } from "../../support/consensus/dag-trial.ts";
 import { ruleOf } from "../../support/consensus/dag-world.ts";
-import { whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 /** The number of trials until two views of one DAG disagree. */
 function trialsUntilDisagreement(row: Row, most: number): number | undefined {
@@ -25,7 +26,7 @@ const found = [
 for (const mutant of found) {
   test(
     `the fuzz finds the mutant ${mutant.name} within ${most} DAGs`,
-    mutant === mutants[0] ? {} : whenThorough,
+    mutant === mutants[0] ? {} : tier("long"),
     () => {
       assert.notEqual(trialsUntilDisagreement(mutant, most), undefined, "the mutant survived");
     },

@@ -1,8 +1,9 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { rows } from "../../support/consensus/dag-rows.ts";
 import { optionsOf, trial } from "../../support/consensus/dag-trial.ts";
-import { draws, sampled } from "../../support/scope.ts";
+import { draws, tier } from "../../support/scope.ts";
 
 // For DAGs D ⊂ D′, Order(D) is a prefix of Order(D′), and both equal the reference implementation's (dag.md §8).
 // A longer search with the same generator: test/campaign/dag-fuzz.ts.
@@ -13,7 +14,7 @@ for (const row of rows) {
     row === rows.find(({ name }) => name.split(" ")[0] === row.name.split(" ")[0]);
   test(
     `${row.name}: ${trials} random DAGs, four views each: one order, the reference's`,
-    sampled(isFirstOfRule),
+    isFirstOfRule ? {} : tier("ci"),
     () => {
       let commits = 0;
       for (let seed = 0; seed < trials; seed++) {

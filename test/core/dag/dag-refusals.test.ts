@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Digest, limits, Round } from "../../../src/core/base/index.ts";

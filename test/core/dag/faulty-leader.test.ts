@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/core/base/index.ts";
@@ -6,7 +7,7 @@ import { checkFigure } from "../../support/consensus/dag-figure.ts";
 import { forge, genesisParents } from "../../support/consensus/dag-forge.ts";
 import { ruleOf } from "../../support/consensus/dag-world.ts";
 import { LeaderWorld, leader } from "../../support/consensus/leader-world.ts";
-import { whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 // The three cases of a faulty primary (University of Washington, CSE 452, lecture on PBFT): it falls silent after its
 // message reached all correct hosts, f+1 of them, or fewer. In the DAG a reference is a vote, so the case is the number
@@ -434,7 +435,7 @@ function drawnCase(rule: CommitRule, seed: number): string {
 for (const rule of [four, seven]) {
   test(
     `n=${rule.n}: whatever a faulty leader shows, hosts agree on one complete order`,
-    rule === four ? {} : whenThorough,
+    rule === four ? {} : tier("long"),
     () => {
       const seen = new Map<string, number>();
       for (let seed = 1; seed <= 60; seed++) {

@@ -1,8 +1,9 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author } from "../../../src/core/base/index.ts";
 import { LeaderWaitPolicy, RoundClock } from "../../../src/core/dag/pacing.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const all = (n: number): Author[] => Array.from({ length: n - 1 }, (_, i) => Author(i + 1));
 
@@ -30,7 +31,7 @@ describe("the writers for whose blocks a writer waits", () => {
 
   test(
     "a writer that misses rounds repeatedly is not awaited for longer and longer",
-    whenAll,
+    tier("ci"),
     () => {
       const absence = absenceOf(4, 1);
       const missedIn = (round: number): number => {

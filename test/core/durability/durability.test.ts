@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
@@ -18,7 +19,7 @@ import {
 } from "../../../src/core/durability/index.ts";
 import { applyChanges, DirectoryStore, MirroredSet } from "../../../src/core/mirror/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const { signer, verifier, network } = castOf(4);
 const { group } = network;
@@ -212,33 +213,37 @@ describe("the mirrors that a writer audits", () => {
     assert.deepEqual(isHeld(), [true]);
   });
 
-  test("mirrors of one network, or dead ones, cannot push others out of the roll", whenAll, () => {
-    const roll = new AuditSchedule(60);
-    const honest = Array.from({ length: 40 }, (_, i) => mirror(`h${i}`));
-    for (const one of honest) {
-      roll.add(one, nowS);
-      roll.recordOutcome(one.key, "right", nowS);
-    }
-    for (let i = 0; i < 2 * limits.auditedMirrorsMax; i++) {
-      const fake = mirror(`f${i}`, { url: `http://10.0.${i % 250}.1:${1000 + i}` });
-      roll.add(fake, nowS);
-      roll.recordOutcome(fake.key, "right", nowS);
-    }
-    for (let i = 0; i < 2 * limits.auditedMirrorsMax; i++) {
-      const dead = mirror(`d${i}`);
-      roll.add(dead, nowS);
-      roll.recordOutcome(dead.key, "unreachable", nowS);
-    }
-    const late = mirror("late");
-    roll.add(late, nowS);
-    assert.ok(roll.size <= limits.auditedMirrorsMax);
-    const known = new Set(roll.rows(0).map(({ record }) => Buffer.from(record).toString("hex")));
-    for (const { wire, url } of [...honest, late])
-      assert.ok(known.has(Buffer.from(wire).toString("hex")), url);
-  });
+  test(
+    "mirrors of one network, or dead ones, cannot push others out of the roll",
+    tier("ci"),
+    () => {
+      const roll = new AuditSchedule(60);
+      const honest = Array.from({ length: 40 }, (_, i) => mirror(`h${i}`));
+      for (const one of honest) {
+        roll.add(one, nowS);
+        roll.recordOutcome(one.key, "right", nowS);
+      }
+      for (let i = 0; i < 2 * limits.auditedMirrorsMax; i++) {
+        const fake = mirror(`f${i}`, { url: `http://10.0.${i % 250}.1:${1000 + i}` });
+        roll.add(fake, nowS);
+        roll.recordOutcome(fake.key, "right", nowS);
+      }
+      for (let i = 0; i < 2 * limits.auditedMirrorsMax; i++) {
+        const dead = mirror(`d${i}`);
+        roll.add(dead, nowS);
+        roll.recordOutcome(dead.key, "unreachable", nowS);
+      }
+      const late = mirror("late");
+      roll.add(late, nowS);
+      assert.ok(roll.size <= limits.auditedMirrorsMax);
+      const known = new Set(roll.rows(0).map(({ record }) => Buffer.from(record).toString("hex")));
+      for (const { wire, url } of [...honest, late])
+        assert.ok(known.has(Buffer.from(wire).toString("hex")), url);
+    },
+  );
 });
 
-test("audits draw from exactly the files that a mirror holds", whenAll, () => {
+test("audits draw from exactly the files that a mirror holds", tier("ci"), () => {
   const nodes = new Map<string, Uint8Array>();
   const store = new DirectoryStore(
     (root) => nodes.get(root),

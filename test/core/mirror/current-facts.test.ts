@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, it, mock } from "node:test";
 import { Author, type Digest, defined, limits } from "../../../src/core/base/index.ts";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, it } from "node:test";
@@ -34,7 +35,7 @@ import {
   timeUp,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const name = "archive";
 const dayMs = 86_400_000;
@@ -182,7 +183,7 @@ describe("a blame message", () => {
 describe("a writer that is away", () => {
   it(
     "gets a right share whenever it returns, also after the old block keys are erased",
-    whenAll,
+    tier("ci"),
     () => {
       const { world, away, liar } = cheatedWhileAway();
       for (const writer of world.writers) world.eraseOldKeys(writer);
@@ -195,7 +196,7 @@ describe("a writer that is away", () => {
     },
   );
 
-  it("is not needed in time for the next epoch either", whenAll, () => {
+  it("is not needed in time for the next epoch either", tier("ci"), () => {
     const { world, away, liar } = cheatedWhileAway();
     liar.lie = silent;
     world.follow(world.writers);
@@ -207,7 +208,7 @@ describe("a writer that is away", () => {
     assert.ok(world.sign(name, "two epochs later"));
   });
 
-  it("is cheated in two epochs, and the first sharing stays the fallback", whenAll, () => {
+  it("is cheated in two epochs, and the first sharing stays the fallback", tier("ci"), () => {
     const { world, away, liar } = cheatedWhileAway();
     world.follow(world.writers);
     liarFirst(world, liar);
@@ -222,7 +223,7 @@ describe("a writer that is away", () => {
 
   it(
     "is cheated after an epoch in which only the liar did not confirm, and a holder of the first one is gone",
-    whenAll,
+    tier("ci"),
     () => {
       const world = founded();
       const [gone, away, liar] = [writerOf(world, 2), writerOf(world, 0), writerOf(world, 3)];
@@ -244,7 +245,7 @@ describe("a writer that is away", () => {
     },
   );
 
-  it("gets a share once it has announced its keys, and then the fallback goes", whenAll, () => {
+  it("gets a share once it has announced its keys, and then the fallback goes", tier("ci"), () => {
     const world = founded();
     const [late, ...others] = world.writers;
     world.follow(world.writers, others);
@@ -287,21 +288,29 @@ describe("a writer that is away", () => {
     assert.deepEqual(holder.overdue, []);
   });
 
-  it("keeps a new key from being created on the claim of a possibly faulty writer", whenAll, () => {
-    const world = new ThresholdWorld(4);
-    const [away, liar] = [writerOf(world, 0), writerOf(world, 3)];
-    [away.lie, liar.lie] = [silent, lying(cheating(1), world)];
-    world.change({ kind: "joint-key", name });
-    liarFirst(world, liar);
-    world.nowMs += dayMs;
-    world.order(timeUp);
-    assert.equal(keyOf(world).publicKey, undefined);
-    assert.equal(writerOf(world, 1).holder.finishesAtMs, Infinity, "nobody orders the time for it");
-    away.lie = honest;
-    world.talk();
-    liar.lie = silent;
-    assert.ok(world.sign(name, "without the liar"));
-  });
+  it(
+    "keeps a new key from being created on the claim of a possibly faulty writer",
+    tier("ci"),
+    () => {
+      const world = new ThresholdWorld(4);
+      const [away, liar] = [writerOf(world, 0), writerOf(world, 3)];
+      [away.lie, liar.lie] = [silent, lying(cheating(1), world)];
+      world.change({ kind: "joint-key", name });
+      liarFirst(world, liar);
+      world.nowMs += dayMs;
+      world.order(timeUp);
+      assert.equal(keyOf(world).publicKey, undefined);
+      assert.equal(
+        writerOf(world, 1).holder.finishesAtMs,
+        Infinity,
+        "nobody orders the time for it",
+      );
+      away.lie = honest;
+      world.talk();
+      liar.lie = silent;
+      assert.ok(world.sign(name, "without the liar"));
+    },
+  );
 });
 
 describe("a key that waits for a silent writer", () => {
@@ -323,7 +332,7 @@ describe("a key that waits for a silent writer", () => {
 describe("a liar that blames its own dealing", () => {
   it(
     "neither destroys the key after the earlier holders are gone, nor causes more than one resharing",
-    whenAll,
+    tier("ci"),
     () => {
       const world = founded();
       const liar = writerOf(world, 3);
@@ -493,7 +502,7 @@ describe("protocol version 1", () => {
 
   it(
     "hands its keys over to version 2, also one whose resharing a liar has blocked",
-    whenAll,
+    tier("ci"),
     () => {
       const world = founded({ protocol: 1 });
       const { publicKey } = keyOf(world);

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, it } from "node:test";
@@ -31,7 +32,7 @@ import {
   startMs,
   verifier,
 } from "../../support/mirror/embargo-mirror.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const codes = (events: readonly MirrorEvent[]): readonly string[] =>
   events.flatMap((event) => (event.type === "ignored" ? [event.code] : []));
@@ -67,33 +68,42 @@ describe("an embargo", () => {
     );
   });
 
-  it("opens with the shares of a committee that replaced the one that sealed it", whenAll, () => {
-    const mirror = new Mirror();
-    const { release, sealing, update } = embargoed(mirror);
-    mirror.publish(1, update);
-    const [next, other] = [new Mirror(), new Mirror()];
-    const secondEpoch = ({ network }: Mirror) =>
-      ({
-        ...network,
-        group: mirror.network.group,
-        configuration: { ...network.configuration, epoch: 1 },
-      }) as Network;
-    const network = secondEpoch(next);
-    Object.assign(mirror, { network });
-    // After a refounding, another committee may have the number of the one that a holder meant.
-    assert.deepEqual(codes(mirror.order(2, mirror.word(1, secondEpoch(other)))), ["OTHER_EPOCH"]);
-    assert.deepEqual(codes(mirror.order(2, mirror.word(2, network), mirror.word(4, network))), []);
-    assert.equal(mirror.only[1].epoch, 1);
-    const old = mirror.word(1);
-    Object.assign(mirror, { blocks: next.blocks });
-    const events = mirror.order(hourMs, old, mirror.word(1), mirror.word(3));
-    assert.deepEqual(codes(events), ["BAD_SIGNATURE"]);
-    assert.ok(events.some((event) => event.type === "accepted" && event.update.id === release.id));
-    const { key = new Uint8Array(32) } = decodeSeal(
-      defined(mirror.data.get(stateKeys.seal(mirror.only[0])), "seal"),
-    );
-    assert.deepEqual(deriveContentKey(key), sealing.contentKey);
-  });
+  it(
+    "opens with the shares of a committee that replaced the one that sealed it",
+    tier("ci"),
+    () => {
+      const mirror = new Mirror();
+      const { release, sealing, update } = embargoed(mirror);
+      mirror.publish(1, update);
+      const [next, other] = [new Mirror(), new Mirror()];
+      const secondEpoch = ({ network }: Mirror) =>
+        ({
+          ...network,
+          group: mirror.network.group,
+          configuration: { ...network.configuration, epoch: 1 },
+        }) as Network;
+      const network = secondEpoch(next);
+      Object.assign(mirror, { network });
+      // After a refounding, another committee may have the number of the one that a holder meant.
+      assert.deepEqual(codes(mirror.order(2, mirror.word(1, secondEpoch(other)))), ["OTHER_EPOCH"]);
+      assert.deepEqual(
+        codes(mirror.order(2, mirror.word(2, network), mirror.word(4, network))),
+        [],
+      );
+      assert.equal(mirror.only[1].epoch, 1);
+      const old = mirror.word(1);
+      Object.assign(mirror, { blocks: next.blocks });
+      const events = mirror.order(hourMs, old, mirror.word(1), mirror.word(3));
+      assert.deepEqual(codes(events), ["BAD_SIGNATURE"]);
+      assert.ok(
+        events.some((event) => event.type === "accepted" && event.update.id === release.id),
+      );
+      const { key = new Uint8Array(32) } = decodeSeal(
+        defined(mirror.data.get(stateKeys.seal(mirror.only[0])), "seal"),
+      );
+      assert.deepEqual(deriveContentKey(key), sealing.contentKey);
+    },
+  );
 
   it("convicts a writer who signs a false proof, and opens without it", () => {
     const mirror = new Mirror();
@@ -135,7 +145,7 @@ describe("an embargo", () => {
 
   it(
     "is void, and names its publisher, if that encrypted something other than its own updates",
-    whenAll,
+    tier("ci"),
     () => {
       const other = newKey();
       const foreign = (mirror: Mirror) => {

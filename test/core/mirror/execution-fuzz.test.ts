@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { expected, fuzzExecution, summary } from "../../support/mirror/execution-fuzz/run.ts";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -12,11 +13,11 @@ import { holdersNeeded } from "../../../src/core/mirror/threshold/dkg-v2.ts";
 import { chooseFallbacks } from "../../../src/core/mirror/threshold/fallbacks.ts";
 import { withWrongShares } from "../../support/mirror/threshold-lies.ts";
 import { jointLies, lying, ThresholdWorld, Writer } from "../../support/mirror/threshold-world.ts";
-import { whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 test(
   "the only good sharing stays while two liars cheat another writer in each epoch",
-  whenThorough,
+  tier("ci"),
   () => {
     const world = new ThresholdWorld(7, 1);
     world.isRestarting = false;
@@ -105,7 +106,7 @@ test("a key keeps a sharing that enough honest writers confirmed, until its comm
 
 test(
   "a resharing that would evict a needed fallback waits quietly for more confirmations",
-  whenThorough,
+  tier("ci"),
   () => {
     const world = new ThresholdWorld(4);
     world.isRestarting = false;

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
@@ -25,7 +26,7 @@ import {
 import { decideAdmission } from "../../../src/core/mirror/update/admission.ts";
 import { changePolicy, withApproval } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const leaf: Leaf = {
   kind: "file",
@@ -60,7 +61,7 @@ describe("the cost of a change list is bounded by its length", () => {
     );
   });
 
-  test("the usual layouts of trees are accepted", whenAll, () => {
+  test("the usual layouts of trees are accepted", tier("ci"), () => {
     const layouts: readonly ((i: string) => string)[] = [
       (i) => `usr/share/doc/package-${i}/copyright`,
       (i) => `org/example/group/artifact-${i}/1.0.${i}/artifact-${i}-1.0.${i}.jar`,
@@ -130,7 +131,7 @@ describe("the cost of a change list is bounded by its length", () => {
 
   test(
     "80 000 conflicts are found in one pass, and a hundred of them are reported",
-    whenAll,
+    tier("ci"),
     () => {
       const store = new DirectoryStore(
         () => undefined,
@@ -204,7 +205,7 @@ describe("the replicated state", () => {
     trees: Array.from({ length: trees }, (_, j) => `tree-${i}-${j}*`),
   });
 
-  test("a policy with the longest paths in any script can be decoded", whenAll, () => {
+  test("a policy with the longest paths in any script can be decoded", tier("ci"), () => {
     const trees = Array.from({ length: limits.grantsMax }, () => `t/${"漢".repeat(198)}`);
     const publishers = Array.from({ length: limits.grantsTotalMax / limits.grantsMax }, (_, i) => ({
       ...publisherOf(i, 0),
@@ -239,7 +240,7 @@ describe("the replicated state", () => {
     }
   });
 
-  test("the largest state within the limits decodes to itself", whenAll, () => {
+  test("the largest state within the limits decodes to itself", tier("ci"), () => {
     const each = Math.floor(limits.grantsTotalMax / limits.publishersMax);
     const publishers = Array.from({ length: limits.publishersMax }, (_, i) => publisherOf(i, each));
     const state = genesisState({

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author } from "../../../src/core/base/index.ts";
@@ -14,7 +15,7 @@ import { forbiddenPath, type Grant, withGrant } from "../../../src/core/mirror/u
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { cpuMs } from "../../support/cpu-time.ts";
 import { held, noise, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const [admin, alice, bob, carol] = ["admin", "alice", "bob", "carol"].map((name) =>
   fakeSigner(name),
@@ -180,7 +181,7 @@ describe("a grant can be limited to a path", () => {
       assert.ok(!isTreePattern(bad), bad);
   });
 
-  test("checking 100 000 paths against 200 granted ones takes moments", whenAll, () => {
+  test("checking 100 000 paths against 200 granted ones takes moments", tier("ci"), () => {
     const trees = Array.from({ length: 200 }, (_, i) => `tree/${"x".repeat(150)}${i}`);
     const { policy, tsMs } = granted({ trees }).state;
     const record = { publisher: alice.publicKey, tree: "tree" };

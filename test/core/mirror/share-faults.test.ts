@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, it } from "node:test";
@@ -36,7 +37,7 @@ import {
   timeUp,
   verifier,
 } from "../../support/mirror/threshold-world.ts";
-import { whenAll, whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const writerOf = (world: ThresholdWorld, index: number) =>
   defined(world.writers[index - 1], "a writer");
@@ -207,7 +208,7 @@ describe("a false signature share", () => {
     assert.ok(asks.flatMap((ask) => codes(order(world, 1, ask))).includes("KNOWN_LIAR"));
   });
 
-  it("excludes its sender until a pardon, and again after it", whenAll, () => {
+  it("excludes its sender until a pardon, and again after it", tier("ci"), () => {
     const world = withKey();
     const culprit = writerOf(world, 1).node.publicKey;
     const evidence = catchLiar(world, 1);
@@ -232,7 +233,7 @@ describe("a false signature share", () => {
     assert.deepEqual(excluded(world), []);
   });
 
-  it("excludes at most f writers, and reports all", whenAll, () => {
+  it("excludes at most f writers, and reports all", tier("ci"), () => {
     const world = withKey({ unconfirmed: 1 });
     writerOf(world, 4).lie = (wire) => wire;
     catchLiar(world, 1);
@@ -348,7 +349,7 @@ describe("a signing request", () => {
     ]);
   });
 
-  it("is signed although f writers take turns at stalling", whenThorough, () => {
+  it("is signed although f writers take turns at stalling", tier("ci"), () => {
     const world = withKey({ n: 13 });
     const request = { key: "k", payload };
     const stallers = [1, 2, 3, 4];

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, type TestContext, test } from "node:test";
 import { Author, limits } from "../../../src/core/base/index.ts";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type Digest, limits, Prng, runToEnd } from "../../../src/core/base/index.ts";
@@ -29,7 +30,7 @@ import type { ThresholdKey } from "../../../src/core/mirror/threshold/key-state.
 import { type Grant, withGrant } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { file, held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
-import { whenAll, whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const [admin, alice, bob] = ["admin", "alice", "bob"].map((name) => fakeSigner(name)) as [
   Signer,
@@ -115,7 +116,7 @@ function randomChanges(random: Prng, prefix: string): Change[] {
 describe("a staged update", () => {
   test(
     "changes its tree only with the switch, as if all its changes came after those of others",
-    whenAll,
+    tier("ci"),
     () => {
       for (let seed = 1; seed <= 20; seed++) {
         const [random, staged, plain] = [new Prng(seed), new Network(), new Network()];
@@ -161,7 +162,7 @@ describe("a staged update", () => {
     }
   });
 
-  test("conflicts if others changed more than can be merged", whenThorough, () => {
+  test("conflicts if others changed more than can be merged", tier("ci"), () => {
     const network = new Network();
     const stage = network.part([set("own", "1")]);
     const link = { kind: "link", target: "x".repeat(30) } as const;
@@ -171,7 +172,7 @@ describe("a staged update", () => {
     assert.equal(network.send([set("last", "1")], { stage }), "conflict");
   });
 
-  test("conflicts if the few changes of others are too long to be merged", whenAll, () => {
+  test("conflicts if the few changes of others are too long to be merged", tier("ci"), () => {
     const network = new Network();
     const stage = network.part([set("own", "1")]);
     const leaf = { kind: "link", target: "x".repeat(4000) } as const;
@@ -283,7 +284,7 @@ describe("a staged update", () => {
     assert.deepEqual(network.trees, ["tree", "tree~s2222222", "tree~s4444444", "two~s3333333"]);
   });
 
-  test("is bounded per publisher first, and then in total", whenAll, () => {
+  test("is bounded per publisher first, and then in total", tier("ci"), () => {
     const count = limits.stagesMax / limits.stagesPerPublisherMax;
     const publishers = Array.from({ length: count }, (_, i) => fakeSigner(`p${i}`));
     const network = new Network(3, [alice, ...publishers]);

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { Author, type Digest, defined, type PublicKey } from "../../../src/core/base/index.ts";
@@ -29,7 +30,7 @@ import {
   timeUp,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
-import { isThorough, sampled, whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 function founded(n = 4, seed = 1): ThresholdWorld {
   const world = new ThresholdWorld(n, seed);
@@ -52,7 +53,7 @@ describe("a threshold key", () => {
     assert.equal(world.culprits.length, 0);
   });
 
-  it("stays the same while every writer is replaced", whenAll, () => {
+  it("stays the same while every writer is replaced", tier("ci"), () => {
     const world = founded();
     const key = keyOf(world);
     const members = [...world.writers];
@@ -67,7 +68,7 @@ describe("a threshold key", () => {
     }
   });
 
-  it("signs after all writers lost what they had in memory", whenAll, () => {
+  it("signs after all writers lost what they had in memory", tier("ci"), () => {
     const world = founded();
     const message = Buffer.from("a");
     const want = { key: "archive", payload: { kind: "messages", messages: [message] } } as const;
@@ -82,28 +83,30 @@ describe("a threshold key", () => {
     ...jointLies,
     "frames the honest": framesTheHonest,
   }))
-    it(
-      `is made, used and handed over while a writer ${name}`,
-      sampled(name === "gives a wrong part" || name.startsWith("asks with")),
-      () => {
-        for (let seed = 1; seed <= (isThorough ? 3 : 1); seed++) {
-          const world = new ThresholdWorld(4, seed);
-          const liar = defined(world.writers[seed % 4], "writer");
-          liar.lie = lying(twist, world);
-          world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
-          world.talk();
-          const key = keyOf(world);
-          assert.ok(world.sign("archive", "one"), "the first epoch");
-          world.follow(world.writers.slice(0, 4));
-          world.talk();
-          assert.equal(keyOf(world), key);
-          assert.ok(world.sign("archive", "two"), "the second epoch");
-          for (const culprit of world.culprits) assert.equal(culprit, liar.name);
-        }
-      },
-    );
+    for (const [seed, when] of [
+      [
+        1,
+        name === "gives a wrong part" || name.startsWith("asks with") ? tier("quick") : tier("ci"),
+      ],
+      [2, tier("long")],
+      [3, tier("long")],
+    ] as const)
+      it(`is made, used and handed over while a writer ${name} (seed ${seed})`, when, () => {
+        const world = new ThresholdWorld(4, seed);
+        const liar = defined(world.writers[seed % 4], "writer");
+        liar.lie = lying(twist, world);
+        world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
+        world.talk();
+        const key = keyOf(world);
+        assert.ok(world.sign("archive", "one"), "the first epoch");
+        world.follow(world.writers.slice(0, 4));
+        world.talk();
+        assert.equal(keyOf(world), key);
+        assert.ok(world.sign("archive", "two"), "the second epoch");
+        for (const culprit of world.culprits) assert.equal(culprit, liar.name);
+      });
 
-  it("convicts a writer whose misbehaviour others can verify", whenAll, () => {
+  it("convicts a writer whose misbehaviour others can verify", tier("ci"), () => {
     const seen = ["deals a wrong share", "complains of the honest", "gives a wrong part"] as const;
     for (const name of seen) {
       const world = new ThresholdWorld(4, 7);
@@ -158,7 +161,7 @@ describe("a threshold key", () => {
     assert.deepEqual(events, [{ type: "ignored", code: "KNOWN_LIAR", author: Author(2) }]);
   });
 
-  it("is of no use to those who hand it over", whenAll, () => {
+  it("is of no use to those who hand it over", tier("ci"), () => {
     const world = founded();
     const payload = { kind: "messages", messages: [Buffer.from("a")] } as const;
     const { configuration } = world.network;
@@ -194,7 +197,7 @@ describe("a threshold key", () => {
     assert.ok(!world.sign("archive", "the founder alone"));
   });
 
-  it("is refused twice, and to a sole writer before protocol version 4", whenAll, () => {
+  it("is refused twice, and to a sole writer before protocol version 4", tier("ci"), () => {
     const world = founded();
     const refused = world.change({ kind: "joint-key", name: "archive" });
     assert.ok(refused.some((event) => event.type === "finished" && event.outcome === "refused"));
@@ -204,7 +207,7 @@ describe("a threshold key", () => {
     assert.equal(thresholdKeyHolders(alone.network.configuration).threshold, 1);
   });
 
-  it("is forgotten with its rights", whenAll, () => {
+  it("is forgotten with its rights", tier("ci"), () => {
     const world = founded();
     const publishers = [keyOf(world)];
     world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [] });
@@ -246,7 +249,7 @@ describe("a writer with a share", () => {
 });
 
 describe("a writer with much to sign", () => {
-  it("says a little at a time, and all of it", whenAll, () => {
+  it("says a little at a time, and all of it", tier("ci"), () => {
     const world = founded();
     const { configuration } = world.network;
     const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
@@ -336,7 +339,7 @@ describe("an update with files that the writers sign", () => {
 
   it(
     "is signed anew if the writers expected another signature, but not if the publisher did",
-    whenAll,
+    tier("ci"),
     () => {
       const { world, id } = waiting();
       const [path, release] = ["dists/stable/InRelease", "dists/stable/Release"];
@@ -363,7 +366,7 @@ describe("an update with files that the writers sign", () => {
     },
   );
 
-  it("appears without them when its time is over", whenAll, () => {
+  it("appears without them when its time is over", tier("ci"), () => {
     const { world } = waiting(60);
     world.nowMs += 59_000;
     world.order(timeUp);
@@ -373,7 +376,7 @@ describe("an update with files that the writers sign", () => {
     assert.deepEqual(filesOf(world), ["dists/stable/Release"]);
   });
 
-  it("appears once nothing of it is to be signed any more", whenAll, () => {
+  it("appears once nothing of it is to be signed any more", tier("ci"), () => {
     const other = writeRule({ form: "openpgp", tree: "debian", path: ["readme"] });
     for (const rule of [noRule, other]) {
       const { world } = waiting();

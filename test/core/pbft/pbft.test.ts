@@ -1,3 +1,4 @@
+// Tier: quick
 import { describe } from "node:test";
 import { collector, pbft } from "../../../src/core/pbft/index.ts";
 import { conformance } from "../../../testing/conformance/index.ts";

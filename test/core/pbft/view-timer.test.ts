@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author, type Digest } from "../../../src/core/base/index.ts";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";

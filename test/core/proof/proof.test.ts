@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
@@ -12,7 +13,7 @@ import {
 } from "../../../src/core/proof/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { type Committee, Log, provenIn } from "../../support/mirror/made-log.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const { network, verifier, signer } = castOf();
 const trust = { network, verifier };
@@ -104,7 +105,7 @@ describe("a proof of a path", () => {
 
   test(
     "a proof takes at most 8 KB, with many files in a directory and many leaves",
-    whenAll,
+    tier("ci"),
     (t) => {
       // SMALTI_FILES=1000000 takes most of a minute.
       const files = Number(process.env["SMALTI_FILES"] ?? 40_000);

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SimStateStore } from "../../../sim/kernel/stores.ts";
@@ -28,7 +29,7 @@ import { encodeReply } from "../../../src/core/register/messages.ts";
 import { encodeRecord } from "../../../src/core/register/record.ts";
 import { RegisterStore } from "../../../src/core/register/register-store.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
-import { isThorough, whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const all = [0, 1, 2, 3];
 const nonceOf = (letter: string): Digest => letter.repeat(64) as Digest;
@@ -273,17 +274,21 @@ describe("a client that loses its right", () => {
     return proposals.filter((one) => isPrepared(one) && isLater(one.at, head)).length;
   }
 
-  test(
-    "a client has one prepared write per name, or up to nine if it ever signed rival values",
-    whenAll,
-    () => {
-      const seeds = Array.from({ length: isThorough ? 400 : 80 }, (_, seed) => seed);
-      const honest = seeds.map((seed) => released(seed, true));
-      const other = seeds.map((seed) => released(seed, false));
-      const most = Math.max(...other);
-      assert.ok(Math.max(...honest) === 1 && most > 1 && most <= 9, `${most}`);
-    },
-  );
+  for (const [count, when] of [
+    [80, tier("ci")],
+    [400, tier("long")],
+  ] as const)
+    test(
+      `a client has one prepared write per name, or up to nine if it ever signed rival values (${count} seeds)`,
+      when,
+      () => {
+        const seeds = Array.from({ length: count }, (_, seed) => seed);
+        const honest = seeds.map((seed) => released(seed, true));
+        const other = seeds.map((seed) => released(seed, false));
+        const most = Math.max(...other);
+        assert.ok(Math.max(...honest) === 1 && most > 1 && most <= 9, `${most}`);
+      },
+    );
 
   test("a client's next write waits until a later one than its last is written", () => {
     const [early = "", late = ""] = ["alice", "bob"].sort((a, b) =>

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -29,7 +30,7 @@ import {
 import { encodePosition, readPosition } from "../../../src/core/replica/subscriber-cursor.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const { network, verifier, signer } = castOf();
 const { group } = network;
@@ -91,39 +92,50 @@ function drawBatch(random: Prng, index: number, tsMs: number): AcceptedBatch {
   return { index, digest, tsMs, payloads: [{ author, segments, tickets: [] }] };
 }
 
-test("a subscriber numbers messages as hosts do, and its epoch ends with theirs", whenAll, () => {
-  let [ended, repeated] = [0, 0];
-  for (let seed = 1; seed <= 30; seed++) {
-    const random = new Prng(seed);
-    const host = new Host();
-    let subscriber = BroadcastSubscriber.atGenesis(network, verifier);
-    let { tsMs } = host.state;
-    for (let index = 1; index <= 250 && host.state.membership.next === undefined; index++) {
-      tsMs += random.below(500);
-      const batch = drawBatch(random, index, tsMs);
-      const isNew = host.take(batch);
-      const heard = subscriber.accept(batch);
-      repeated += isNew.filter((one) => !one).length;
-      const signed = heard.filter(({ client }) => client !== undefined).length;
-      assert.equal(signed, isNew.filter(Boolean).length, `seed ${seed}, batch ${index}`);
-      assert.equal(subscriber.next, host.state.messages, `seed ${seed}, batch ${index}`);
-      const isOver = host.state.membership.next !== undefined;
-      assert.equal(subscriber.isOver, isOver, `seed ${seed}, batch ${index}`);
-      ended += Number(isOver);
-      if (random.below(10) > 0) continue;
-      // Another reader continues from a position, in the middle of the batch or after it.
-      const position = subscriber.position(
-        subscriber.next - (isOver ? 0 : Math.min(heard.length, 1)),
+for (const [seeds, repeatedMin, when] of [
+  [15, 400, tier("ci")],
+  [30, 1000, tier("long")],
+] as const)
+  test(
+    `a subscriber numbers messages as hosts do, and its epoch ends with theirs (${seeds} seeds)`,
+    when,
+    () => {
+      let [ended, repeated] = [0, 0];
+      for (let seed = 1; seed <= seeds; seed++) {
+        const random = new Prng(seed);
+        const host = new Host();
+        let subscriber = BroadcastSubscriber.atGenesis(network, verifier);
+        let { tsMs } = host.state;
+        for (let index = 1; index <= 250 && host.state.membership.next === undefined; index++) {
+          tsMs += random.below(500);
+          const batch = drawBatch(random, index, tsMs);
+          const isNew = host.take(batch);
+          const heard = subscriber.accept(batch);
+          repeated += isNew.filter((one) => !one).length;
+          const signed = heard.filter(({ client }) => client !== undefined).length;
+          assert.equal(signed, isNew.filter(Boolean).length, `seed ${seed}, batch ${index}`);
+          assert.equal(subscriber.next, host.state.messages, `seed ${seed}, batch ${index}`);
+          const isOver = host.state.membership.next !== undefined;
+          assert.equal(subscriber.isOver, isOver, `seed ${seed}, batch ${index}`);
+          ended += Number(isOver);
+          if (random.below(10) > 0) continue;
+          // Another reader continues from a position, in the middle of the batch or after it.
+          const position = subscriber.position(
+            subscriber.next - (isOver ? 0 : Math.min(heard.length, 1)),
+          );
+          const restored = BroadcastSubscriber.restored(network, verifier, position);
+          assert.ok(restored.ok);
+          subscriber = restored.value;
+          if (subscriber.last.index < index) subscriber.accept(batch);
+          assert.equal(subscriber.next, host.state.messages);
+        }
+      }
+      assert.ok(
+        ended > 3 && repeated > repeatedMin,
+        `${ended} epochs ended, ${repeated} records repeated`,
       );
-      const restored = BroadcastSubscriber.restored(network, verifier, position);
-      assert.ok(restored.ok);
-      subscriber = restored.value;
-      if (subscriber.last.index < index) subscriber.accept(batch);
-      assert.equal(subscriber.next, host.state.messages);
-    }
-  }
-  assert.ok(ended > 3 && repeated > 1000, `${ended} epochs ended, ${repeated} records repeated`);
-});
+    },
+  );
 
 /** Fills the table of clients. `startMs`: order time of the first batch. `sequence`: a client's first number. */
 function forget(startMs: number, sequence: number): readonly boolean[] {
@@ -160,8 +172,11 @@ function forget(startMs: number, sequence: number): readonly boolean[] {
   return take([recordOf("early", sequence), recordOf("busy", sequence)]);
 }
 
-test("a subscriber forgets the same clients as hosts do", whenAll, () => {
+test("a subscriber forgets the same clients as hosts did before the flag day", tier("long"), () => {
   assert.deepEqual(forget(0, 0), [true, false]);
+});
+
+test("a subscriber forgets the same clients as hosts do", tier("ci"), () => {
   const { forgottenNumbersMs: fromMs } = flagDays;
   assert.deepEqual(
     forget(fromMs, fromMs * numbersPerMs),

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
@@ -19,7 +20,7 @@ import {
 import { Executor, type ExecutorEffect } from "../../../src/core/replica/executor.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { lonelyMirror } from "../../support/mirror/mirror-config.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const group = sha256(Buffer.from("group"));
 const [admin, alice] = [fakeSigner("admin"), fakeSigner("alice")];
@@ -108,7 +109,7 @@ describe("a long execution proceeds in time slices", () => {
     .map((names) => names.join("/"));
   const list = fc.tuple(fc.uniqueArray(path, { minLength: 1, maxLength: 20 }), fc.boolean());
 
-  test("property: execution in slices has the same effects in the same order", whenAll, () => {
+  test("property: execution in slices has the same effects in the same order", tier("ci"), () => {
     fc.assert(
       fc.property(
         fc.array(fc.array(list, { minLength: 1, maxLength: 3 }), { minLength: 1, maxLength: 4 }),

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
 import {

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { randomBytes as random } from "node:crypto";
 import { describe, it } from "node:test";
@@ -50,7 +51,7 @@ import {
   onlySecret,
   shifted,
 } from "../../support/mirror/forged-proofs.ts";
-import { draws, isThorough, whenAll } from "../../support/scope.ts";
+import { draws, tier } from "../../support/scope.ts";
 
 /**
  * The adversary of these tests alters a value, and then proves again whatever it can prove. One that only damages
@@ -85,7 +86,7 @@ function always(property: (chosen: Choices) => void): void {
   ]);
   fc.assert(fc.property(choices, property), {
     examples,
-    numRuns: draws(2, isThorough ? 24 : 4, 200),
+    numRuns: draws(2, 24, 200),
   });
 }
 
@@ -274,7 +275,7 @@ describe("a forged proof about an embargo", () => {
         assert.deepEqual(keyFrom(dealing.shares, 1, 2), keyFrom(dealing.shares, 2, 3));
     }));
 
-  it("passes as a resharing only if the key stays the same", whenAll, () =>
+  it("passes as a resharing only if the key stays the same", tier("ci"), () =>
     always((chosen) => {
       const created = newSecret(random);
       const { shares } = created.deal(to, context);

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, it } from "node:test";
@@ -34,7 +35,7 @@ import {
   verificationShare,
 } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const hex = (text: string): Uint8Array => Buffer.from(text, "hex");
 const verifier = new Ed25519Verifier();
@@ -173,7 +174,7 @@ describe("signatures of a committee", () => {
 
   it(
     "are ordinary ones of a key that nobody has, before and after everybody was replaced",
-    whenAll,
+    tier("ci"),
     () => {
       const message = Buffer.from("Origin: smalti\n");
       const old = founded(4, 3);

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { describe, it } from "node:test";
@@ -17,7 +18,7 @@ import {
 } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import { encoded } from "../../support/mirror/forged-proofs.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 let draws = 0;
 const random = (count: number): Uint8Array =>
@@ -66,7 +67,7 @@ describe("a secret that everybody can see to be shared", () => {
 
   it(
     "stays the same secret with another committee, to which the old shares say nothing",
-    whenAll,
+    tier("ci"),
     () => {
       const next = committee(7, 3);
       const given = [4, 2].map((number) => {

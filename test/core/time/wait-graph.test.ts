@@ -1,9 +1,10 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collectUntilStable } from "../../../src/app/client/health/collect-until-stable.ts";
 import { Prng } from "../../../src/core/base/index.ts";
 import { findDeadlocked, type WaitNode } from "../../../src/core/time/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const graph = (waits: Readonly<Record<string, WaitNode>>): string[] =>
   [...findDeadlocked(new Map(Object.entries(waits)))].sort();
@@ -63,7 +64,7 @@ class Workers {
 
 test(
   "two rounds of reports that agree show no phantom deadlock, but a single round does",
-  whenAll,
+  tier("ci"),
   async () => {
     let [phantoms, found, wrong] = [0, 0, 0];
     for (let seed = 1; seed <= 10_000; seed++) {

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { isIP, type LookupFunction, Socket } from "node:net";
 import { type TestContext, test } from "node:test";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import dns from "node:dns";
 import { type TestContext, test } from "node:test";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -5,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { createGuard, type GuardRow, openGuard } from "../../../src/io/files/index.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const rowOf = (round: number): GuardRow => ({
   round,
@@ -64,7 +65,7 @@ describe("guard file", () => {
     assert.deepEqual(await readBack(), { round: 9, isWhole: true });
   });
 
-  test("a damaged guard is not whole until both slots are rewritten", whenAll, async () => {
+  test("a damaged guard is not whole until both slots are rewritten", tier("ci"), async () => {
     for (const size of [undefined, 0, 1, 100, 512, 540]) {
       await writeRounds(4);
       if (size === undefined) await rm(path);
@@ -81,7 +82,7 @@ describe("guard file", () => {
     }
   });
 
-  test("every flipped byte outside the padding is detected", whenAll, async () => {
+  test("every flipped byte outside the padding is detected", tier("ci"), async () => {
     await writeRounds(7);
     const whole = await readFile(path);
     for (let offset = 0; offset < whole.length; offset++) {

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { cpSync, mkdtempSync, renameSync, rmdirSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";

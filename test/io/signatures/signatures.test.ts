@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
@@ -9,7 +10,7 @@ import { fromHex, type PublicKey, toHex } from "../../../src/core/base/index.ts"
 import { Ed25519Verifier, isSoundKey } from "../../../src/core/crypto/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import { SodiumVerifier, sodiumSigner } from "../../../src/io/signatures/index.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const { BASE, Fn } = ed25519.Point;
 const torsion = ED25519_TORSION_SUBGROUP.map((hex) => ed25519.Point.fromHex(hex));
@@ -42,23 +43,31 @@ function* crooked(): Iterable<Case> {
       }
 }
 
-test("hosts with and without libsodium, and browsers, agree on crooked signatures", whenAll, () => {
-  const seen = new Set<string>();
-  for (const one of crooked()) {
-    const [key, message, signature] = one;
-    const raw = fromHex(key);
-    const verdict = openssl.verify(...one);
-    assert.equal(fast.verify(...one), verdict, `libsodium, ${key} ${toHex(signature)}`);
-    // The page has the same checks of key and R before it.
-    const isSound = [key, toHex(signature.subarray(0, 32)) as PublicKey].every(isSoundKey);
-    const inPage = isSound && browser.verify(null, message, { raw }, signature);
-    assert.equal(inPage, verdict, `a browser, ${key} ${toHex(signature)}`);
-    const strict = sodium.crypto_sign_verify_detached(signature, message, raw);
-    const lax = ed25519.verify(signature, message, raw, { zip215: false });
-    seen.add([strict, verdict, lax].map(Number).join(""));
-  }
-  assert.deepEqual([...seen].sort(), ["000", "001", "111"], "the libraries differ on these cases");
-});
+test(
+  "hosts with and without libsodium, and browsers, agree on crooked signatures",
+  tier("ci"),
+  () => {
+    const seen = new Set<string>();
+    for (const one of crooked()) {
+      const [key, message, signature] = one;
+      const raw = fromHex(key);
+      const verdict = openssl.verify(...one);
+      assert.equal(fast.verify(...one), verdict, `libsodium, ${key} ${toHex(signature)}`);
+      // The page has the same checks of key and R before it.
+      const isSound = [key, toHex(signature.subarray(0, 32)) as PublicKey].every(isSoundKey);
+      const inPage = isSound && browser.verify(null, message, { raw }, signature);
+      assert.equal(inPage, verdict, `a browser, ${key} ${toHex(signature)}`);
+      const strict = sodium.crypto_sign_verify_detached(signature, message, raw);
+      const lax = ed25519.verify(signature, message, raw, { zip215: false });
+      seen.add([strict, verdict, lax].map(Number).join(""));
+    }
+    assert.deepEqual(
+      [...seen].sort(),
+      ["000", "001", "111"],
+      "the libraries differ on these cases",
+    );
+  },
+);
 
 test("a browser refuses a key that is no point", () => {
   const raw = numberToBytesLE(2n, 32);

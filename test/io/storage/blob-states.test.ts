@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import {

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { openS3Bucket } from "../../../src/io/storage/s3-bucket.ts";

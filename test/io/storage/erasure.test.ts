@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -8,7 +9,7 @@ import type { StateStore } from "../../../src/io/ports/index.ts";
 import type { FileBlobStore } from "../../../src/io/storage/blob-store.ts";
 import { openStateStore } from "../../../src/io/storage/index.ts";
 import { openBlobStore } from "../../../src/io/storage/open-blob-store.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
 import { filesContaining } from "../../support/storage/grep.ts";
 import { largeNames } from "../../support/storage/large-files.ts";
@@ -68,7 +69,7 @@ describe("erasure in a blob store", () => {
 
   test(
     "hidden blobs are absent, survive a restart and a compaction, and can be restored",
-    whenAll,
+    tier("ci"),
     async () => {
       await put(small, large, ...neighbours);
       await putCleanVersion();
@@ -88,7 +89,7 @@ describe("erasure in a blob store", () => {
 
   test(
     "erasure removes the copies in sealed and open packs, and keeps their other blobs",
-    whenAll,
+    tier("ci"),
     async () => {
       await put(small, ...neighbours);
       await store.remove([digestOf(small)]);

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { cp, link, mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -14,7 +15,7 @@ import {
 import { LargeBlobs } from "../../../src/io/storage/large-blobs.ts";
 import { LargeDirectory } from "../../../src/io/storage/large-directory.ts";
 import { LargeJournal } from "../../../src/io/storage/large-journal.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
 import { contentNames, largeNames, largePath } from "../../support/storage/large-files.ts";
 
@@ -62,7 +63,7 @@ describe("the directory of large files", () => {
 
   test(
     "is not listed at a start, which still finds a blob whose entry a crash lost",
-    whenAll,
+    tier("ci"),
     async (t) => {
       await forgetSecond(() =>
         t.mock.method(LargeJournal.prototype, "close", async () => undefined),

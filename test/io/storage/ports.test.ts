@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { constants } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";

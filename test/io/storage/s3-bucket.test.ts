@@ -1,3 +1,4 @@
+// Tier: ci, own-process
 import assert from "node:assert/strict";
 import { createHash, createHmac } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

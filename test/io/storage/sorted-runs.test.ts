@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -10,7 +11,7 @@ import { StorageError } from "../../../src/io/ports/index.ts";
 import { BlobIndex } from "../../../src/io/storage/blob-index.ts";
 import { type LmdbStateStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { WritingThread } from "../../../src/io/storage/state-thread.ts";
-import { whenAll } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const isDamaged = (error: unknown): boolean =>
   error instanceof StorageError &&
@@ -86,7 +87,7 @@ describe("state store", () => {
 
   test(
     "a large batch is readable while a thread writes it, and after reopening",
-    whenAll,
+    tier("ci"),
     async () => {
       const many = 60_000;
       const expected = new Map<string, string>();
@@ -132,63 +133,67 @@ describe("state store", () => {
     },
   );
 
-  test("behaves like a map under any writes, reads, flushes and reopenings", whenAll, async () => {
-    const key = fc.integer({ min: 0, max: 30 }).map((number) => `k/${number.toString(36)}`);
-    const step = fc.oneof(
-      {
-        weight: 6,
-        arbitrary: fc.record({ write: fc.array(fc.tuple(key, fc.option(fc.nat(255)))) }),
-      },
-      { weight: 1, arbitrary: fc.record({ many: fc.integer({ min: 20_000, max: 40_000 }) }) },
-      { weight: 4, arbitrary: fc.record({ range: fc.tuple(key, key, fc.boolean(), fc.nat(9)) }) },
-      { weight: 1, arbitrary: fc.constantFrom("wait", "reopen") },
-    );
-    await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
-        const model = new Map<string, number>();
-        store.write(
-          Array.from({ length: 31 }, (_, index) => [`k/${index.toString(36)}`, undefined]),
-        );
-        for (const each of steps) {
-          if (each === "wait") await store.flushed();
-          else if (each === "reopen") {
-            await store.close();
-            store = await openStateStore(directory);
-          } else if ("write" in each) {
-            for (const [name, value] of each.write)
-              if (value === null) model.delete(name);
-              else model.set(name, value);
-            store.write(
-              each.write.map(([name, value]) => [
-                name,
-                value === null ? undefined : Uint8Array.of(value),
-              ]),
-            );
-          } else if ("many" in each) {
-            const empty = new Uint8Array(3);
-            store.write(Array.from({ length: each.many }, (_, index) => [`m/${index}`, empty]));
-          } else {
-            const [start, end, reverse, limit] = each.range;
-            const names = [...model.keys()].filter((name) => name >= start && name < end).sort();
-            if (reverse) names.reverse();
-            assert.deepEqual(
-              [...store.range({ start, end, reverse, limit })].map(([name, value]) => [
-                name,
-                ...value,
-              ]),
-              names.slice(0, limit).map((name) => [name, model.get(name)]),
-            );
+  test(
+    "behaves like a map under any writes, reads, flushes and reopenings",
+    tier("ci"),
+    async () => {
+      const key = fc.integer({ min: 0, max: 30 }).map((number) => `k/${number.toString(36)}`);
+      const step = fc.oneof(
+        {
+          weight: 6,
+          arbitrary: fc.record({ write: fc.array(fc.tuple(key, fc.option(fc.nat(255)))) }),
+        },
+        { weight: 1, arbitrary: fc.record({ many: fc.integer({ min: 20_000, max: 40_000 }) }) },
+        { weight: 4, arbitrary: fc.record({ range: fc.tuple(key, key, fc.boolean(), fc.nat(9)) }) },
+        { weight: 1, arbitrary: fc.constantFrom("wait", "reopen") },
+      );
+      await fc.assert(
+        fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
+          const model = new Map<string, number>();
+          store.write(
+            Array.from({ length: 31 }, (_, index) => [`k/${index.toString(36)}`, undefined]),
+          );
+          for (const each of steps) {
+            if (each === "wait") await store.flushed();
+            else if (each === "reopen") {
+              await store.close();
+              store = await openStateStore(directory);
+            } else if ("write" in each) {
+              for (const [name, value] of each.write)
+                if (value === null) model.delete(name);
+                else model.set(name, value);
+              store.write(
+                each.write.map(([name, value]) => [
+                  name,
+                  value === null ? undefined : Uint8Array.of(value),
+                ]),
+              );
+            } else if ("many" in each) {
+              const empty = new Uint8Array(3);
+              store.write(Array.from({ length: each.many }, (_, index) => [`m/${index}`, empty]));
+            } else {
+              const [start, end, reverse, limit] = each.range;
+              const names = [...model.keys()].filter((name) => name >= start && name < end).sort();
+              if (reverse) names.reverse();
+              assert.deepEqual(
+                [...store.range({ start, end, reverse, limit })].map(([name, value]) => [
+                  name,
+                  ...value,
+                ]),
+                names.slice(0, limit).map((name) => [name, model.get(name)]),
+              );
+            }
           }
-        }
-        for (let index = 0; index < 31; index++) {
-          const name = `k/${index.toString(36)}`;
-          const value = model.get(name);
-          assert.deepEqual([...(store.get(name) ?? [-1])], [value ?? -1]);
-        }
-      }),
-      { numRuns: 25 },
-    );
-  });
+          for (let index = 0; index < 31; index++) {
+            const name = `k/${index.toString(36)}`;
+            const value = model.get(name);
+            assert.deepEqual([...(store.get(name) ?? [-1])], [value ?? -1]);
+          }
+        }),
+        { numRuns: 25 },
+      );
+    },
+  );
 
   test("the thread takes over a run of middling commits, but no single one", async (t) => {
     await store.flushed();
@@ -206,7 +211,7 @@ describe("state store", () => {
     assert.deepEqual(taken, [0, 0, 1, 2, 2, 2]);
   });
 
-  test("the index of blobs knows the newest locations, however many there are", whenAll, () => {
+  test("the index of blobs knows the newest locations, however many there are", tier("ci"), () => {
     const index = new BlobIndex(store);
     const digestOf = (n: number) => n.toString(16).padStart(64, "0") as Digest;
     const all = (size: number) =>
@@ -222,7 +227,7 @@ describe("state store", () => {
 
   test(
     "the index finds most locations of a large update in its cache, and later those of the next",
-    whenAll,
+    tier("ci"),
     (t) => {
       const index = new BlobIndex(store);
       const digests = Array.from(
@@ -245,7 +250,7 @@ describe("state store", () => {
     },
   );
 
-  test("what the thread has written is read at once", whenAll, async () => {
+  test("what the thread has written is read at once", tier("ci"), async () => {
     await store.flushed();
     for (let round = 1; round <= 12; round++) {
       const value = Uint8Array.of(round);

@@ -1,3 +1,4 @@
+// Tier: quick
 import "reflect-metadata";
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";

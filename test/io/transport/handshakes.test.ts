@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { Socket } from "node:net";
 import { test } from "node:test";

@@ -1,3 +1,4 @@
+// Tier: quick
 import assert from "node:assert/strict";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, mock, test } from "node:test";

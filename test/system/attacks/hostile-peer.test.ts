@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { connect as connectTcp } from "node:net";
 import { after, before, describe, test } from "node:test";

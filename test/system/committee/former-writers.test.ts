@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";

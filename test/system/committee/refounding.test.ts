@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { appendFile, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,7 +8,7 @@ import { appendVia, readOrder } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishFiles, startTuned } from "../../support/hosts/repute.ts";
 import { sampleDirectory } from "../../support/sample-directory.ts";
-import { whenLong, whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const noServer = "http://127.0.0.1:1";
 
@@ -107,7 +108,7 @@ describe("a network that lost all four writers, but has two readers", () => {
   });
 });
 
-describe("a network that lost two of four writers, and orders nothing", whenLong, () => {
+describe("a network that lost two of four writers, and orders nothing", tier("long"), () => {
   let net: Net;
   const joined: { host: HostProcess; request: string }[] = [];
 
@@ -244,7 +245,7 @@ describe("a network that is refounded although its committee is alive", () => {
 
 test(
   "a lost writer that returns after the new committee's first epoch is stopped, and stops nobody",
-  whenThorough,
+  tier("long"),
   async (t) => {
     const net = await startTuned({ writers: 1, readers: 1 }, () => "");
     const [old, reader] = [net.host("w0"), net.host("r0")];

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { call, neighboursEndpoint } from "../../../src/app/shared/api/index.ts";

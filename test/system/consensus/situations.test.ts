@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type Letter, letters, type Situation, situations } from "../../../sim/index.ts";

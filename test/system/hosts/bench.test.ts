@@ -1,9 +1,10 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { isLong, whenLong } from "../../support/scope.ts";
+import { isLong, tier } from "../../support/scope.ts";
 
 const main = fileURLToPath(new URL("../../../bench/main.js", import.meta.url));
 const run = promisify(execFile);
@@ -108,7 +109,7 @@ test("benchmarks run, and do the work that they measure", async () => {
 
 test(
   "an export follows small updates until its ledger has used up the pages that a large one freed",
-  whenLong,
+  tier("long"),
   async () => {
     const { stdout } = await run(process.execPath, [main, "export"]);
     assert.match(stdout, /median update/);

@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -20,7 +21,6 @@ import { hintsIn } from "../../support/hints.ts";
 import { FaultyNet } from "../../support/hosts/faulty-net.ts";
 import { smalti } from "../../support/hosts/net.ts";
 import { passOn } from "../../support/http/local-server.ts";
-import { sampleOf } from "../../support/scope.ts";
 import { largePath } from "../../support/storage/large-files.ts";
 import { until } from "../../support/until.ts";
 
@@ -481,7 +481,7 @@ for (const [title, rows, protocol, writers] of [
     });
     after(() => net.stop());
 
-    for (const [fault, code, says, fails, cause] of sampleOf(rows, 4))
+    for (const [fault, code, says, fails, cause] of rows)
       test(fault, async () => {
         const cure = await cause();
         let last: Awaited<ReturnType<FaultyNet["check"]>> | undefined;

@@ -1,3 +1,4 @@
+// Tier: ci
 import { test } from "node:test";
 import { startNet, until } from "../../support/hosts/net.ts";
 

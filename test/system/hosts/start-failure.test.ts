@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { copyFile, mkdtemp, readdir, readlink, rm } from "node:fs/promises";
 import { createServer } from "node:net";

@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { mkdir, rm, writeFile } from "node:fs/promises";

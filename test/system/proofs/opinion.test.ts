@@ -1,10 +1,11 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, until } from "../../support/hosts/net.ts";
 import { isQuiet, opinionsOf, publishFiles, startTuned } from "../../support/hosts/repute.ts";
-import { whenLong } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 /** Median time of an append, milliseconds. */
 async function latencyMs(writer: HostProcess, count = 15): Promise<number> {
@@ -179,21 +180,25 @@ describe("opinions of writers about one another", () => {
     await untilSaid("ok", 20_000);
   });
 
-  test("after an idle time too, it is dead no sooner than dead_after_ms", whenLong, async () => {
-    await isQuiet(hosts, 4000);
-    process.kill(sleeper.pid, "SIGSTOP");
-    const stoppedMs = Date.now();
-    try {
-      await untilSaid("dead", 15_000);
-      assert.ok(Date.now() - stoppedMs >= 3000, `dead after ${Date.now() - stoppedMs} ms`);
-      const { own } = await opinionsOf(net.host("w0"));
-      const { sinceMs = 0 } = own.find(({ about }) => about === "w3") ?? {};
-      assert.ok(sinceMs >= stoppedMs - 200, "since it was stopped, not since the last traffic");
-    } finally {
-      process.kill(sleeper.pid, "SIGCONT");
-      await untilSaid("ok", 20_000);
-    }
-  });
+  test(
+    "after an idle time too, it is dead no sooner than dead_after_ms",
+    tier("long"),
+    async () => {
+      await isQuiet(hosts, 4000);
+      process.kill(sleeper.pid, "SIGSTOP");
+      const stoppedMs = Date.now();
+      try {
+        await untilSaid("dead", 15_000);
+        assert.ok(Date.now() - stoppedMs >= 3000, `dead after ${Date.now() - stoppedMs} ms`);
+        const { own } = await opinionsOf(net.host("w0"));
+        const { sinceMs = 0 } = own.find(({ about }) => about === "w3") ?? {};
+        assert.ok(sinceMs >= stoppedMs - 200, "since it was stopped, not since the last traffic");
+      } finally {
+        process.kill(sleeper.pid, "SIGCONT");
+        await untilSaid("ok", 20_000);
+      }
+    },
+  );
 
   test("a killed writer is dead, and ok again after its restart", async () => {
     await sleeper.end("SIGKILL");

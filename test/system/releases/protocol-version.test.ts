@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { cp, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -15,7 +16,7 @@ import { noEvidence } from "../../support/consensus/signed-blocks.ts";
 import { type HostProcess, Net, type Ran, smalti, until } from "../../support/hosts/net.ts";
 import { startTuned } from "../../support/hosts/repute.ts";
 import { founded, must, proposed, splitsOf, wish } from "../../support/hosts/split.ts";
-import { whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 
 const laterRelease = fileURLToPath(new URL("./later-release.js", import.meta.url));
 const laterVersion = protocolVersions.newest + 1;
@@ -173,7 +174,7 @@ async function createFor(t: TestContext, options: Omit<TestnetOptions, "director
 
 test(
   "a founder whose genesis has a later version waits for its upgrade",
-  whenThorough,
+  tier("long"),
   async (t) => {
     const net = await createFor(t, { writers: 1, readers: 0, protocol: laterVersion });
     await startAll(net);
@@ -186,7 +187,7 @@ test(
 
 test(
   "writers without administrators upgrade together, once their addresses agree",
-  whenThorough,
+  tier("long"),
   async (t) => {
     const net = await createFor(t, { writers: 4, readers: 0, protocol: 1 });
     await editGenesis([net.testnet.genesisFile, ...net.writers.map(genesisOf)], () => ({
@@ -220,7 +221,7 @@ test(
   },
 );
 
-test("a withdrawn upgrade does not take effect", whenThorough, async (t) => {
+test("a withdrawn upgrade does not take effect", tier("long"), async (t) => {
   const net = await createFor(t, { writers: 1, readers: 0, protocol: 1 });
   await startAll(net);
   const { id } = JSON.parse(await net.must("epoch", "upgrade", "-o", "json"));
@@ -230,7 +231,7 @@ test("a withdrawn upgrade does not take effect", whenThorough, async (t) => {
   assert.match(await net.must("status"), /protocol version 1\nversion \d+ is available/);
 });
 
-test("a group that split off upgrades by itself", whenThorough, async (t) => {
+test("a group that split off upgrades by itself", tier("long"), async (t) => {
   const impatient = "\n[opinion]\ndead_after_ms = 2000\nsplit_after_s = 3\n";
   const net = await startTuned({ writers: 4, readers: 0, protocol: 1 }, () => impatient);
   t.after(() => net.stop());

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -16,7 +17,7 @@ import { checkHistory, Load } from "../../support/hosts/load.ts";
 import { HostProcess, Net, smalti, until } from "../../support/hosts/net.ts";
 import { buildRelease, type Release } from "../../support/hosts/released.ts";
 import { assertSignify } from "../../support/hosts/signify.ts";
-import { whenLong, whenThorough } from "../../support/scope.ts";
+import { tier } from "../../support/scope.ts";
 import { needPythonPackage, runTool } from "../../support/tools.ts";
 
 // Every test that runs a released program is in this file, so that each release is built once.
@@ -144,7 +145,7 @@ for (const { commit, named, hasShares } of [
   { commit: "72dbc73", named: "0.1.0", hasShares: false },
   { commit: "e2358df", named: "0.2.0", hasShares: true },
 ] as const)
-  describe(`a living network of release ${commit}`, whenThorough, () => {
+  describe(`a living network of release ${commit}`, tier("long"), () => {
     let net: Net;
     const loads: Load[] = [];
 
@@ -184,7 +185,7 @@ for (const { commit, named, hasShares } of [
         assert.doesNotMatch(host.log, /MALFORMED/, `${host.host.name}`);
     }
 
-    test("goes over to this one host by host, readers first, and back", whenLong, async () => {
+    test("goes over to this one host by host, readers first, and back", tier("long"), async () => {
       await move(main, ["r0", "w1", "r1", "w3", "w0", "w2"], "first");
       await move(release(commit).main, ["r1", "r0", "w3", "w2", "w1", "w0"], "down");
     });

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { link, mkdir, readFile, symlink, writeFile } from "node:fs/promises";

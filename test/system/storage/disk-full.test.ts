@@ -1,3 +1,4 @@
+// Tier: ci, exclusive
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";

@@ -1,3 +1,4 @@
+// Tier: long, exclusive
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";

@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

@@ -1,3 +1,4 @@
+// Tier: ci, exclusive
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";

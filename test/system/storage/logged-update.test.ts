@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,10 +1,10 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { publishFiles, startTuned } from "../../support/hosts/repute.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
-import { isThorough } from "../../support/scope.ts";
 
 test("whichever route fails, a command prints the right result or fails", async (t) => {
   const net = await startTuned({ writers: 1, readers: 0 }, () => "");
@@ -29,7 +29,7 @@ test("whichever route fails, a command prints the right result or fails", async 
     ["ls", "a"],
     ["cat", "a/kept"],
   ];
-  for (const command of isThorough ? commands : commands.slice(0, 1)) {
+  for (const command of commands) {
     failing = undefined;
     routes.clear();
     const expected = await net.must(...command, "--from", proxy);

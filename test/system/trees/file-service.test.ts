@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
 import { type Digest, fromHex } from "../../../src/core/base/index.ts";

@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { appendFile, mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -23,7 +24,6 @@ import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
 import { newKeyPair } from "../../support/key-pair.ts";
-import { whenAll } from "../../support/scope.ts";
 
 describe("commands whose cost follows the change", () => {
   let net: Net;
@@ -280,28 +280,24 @@ describe("commands whose cost follows the change", () => {
     assert.equal((await get("shared", "--trust-copy")).stderr, "");
   });
 
-  test(
-    "a list cannot replace the writers' signature of a file that is only in the tree",
-    whenAll,
-    async (t) => {
-      const signing = await startNet({ writers: 4, readers: 0 });
-      t.after(() => signing.stop());
-      await signing.must("key", "create", "k");
-      await signing.must("key", "sign", "k", "signed/*.iso", "--as", "minisign");
-      write("signed", ["a.iso"]);
-      await signing.must("publish", at("signed"), "signed");
-      write("staged", ["a.iso.minisig"]);
-      writeFileSync(at("list"), "a.iso.minisig");
-      const stdout = await signing.must(
-        "publish",
-        at("staged"),
-        "signed",
-        "--files-from",
-        at("list"),
-      );
-      assert.match(stdout, /nothing to publish/);
-    },
-  );
+  test("a list cannot replace the writers' signature of a file that is only in the tree", async (t) => {
+    const signing = await startNet({ writers: 4, readers: 0 });
+    t.after(() => signing.stop());
+    await signing.must("key", "create", "k");
+    await signing.must("key", "sign", "k", "signed/*.iso", "--as", "minisign");
+    write("signed", ["a.iso"]);
+    await signing.must("publish", at("signed"), "signed");
+    write("staged", ["a.iso.minisig"]);
+    writeFileSync(at("list"), "a.iso.minisig");
+    const stdout = await signing.must(
+      "publish",
+      at("staged"),
+      "signed",
+      "--files-from",
+      at("list"),
+    );
+    assert.match(stdout, /nothing to publish/);
+  });
 
   test("verify fails for a difference even if nobody reads its report", async () => {
     write("piped", ["a"]);

@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,7 +7,6 @@ import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { startNet, until } from "../../support/hosts/net.ts";
 import { publishFiles } from "../../support/hosts/repute.ts";
-import { whenThorough } from "../../support/scope.ts";
 
 const digest = sha256Text("build");
 
@@ -46,7 +46,7 @@ test("a file that was erased under a local takedown blocks no height after the l
   await net.agree(2);
 });
 
-test("check fails while no writer serves a published height", whenThorough, async (t) => {
+test("check fails while no writer serves a published height", async (t) => {
   const { net, writer, build, at } = await erasedBuild(t);
   await writer.end();
   rmSync(join(writer.host.home, "config/takedowns"), { recursive: true });

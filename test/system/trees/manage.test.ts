@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import {
@@ -28,7 +29,6 @@ import { type Net, startNet } from "../../support/hosts/net.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
 import { newKeyPair } from "../../support/key-pair.ts";
 import { listFiles, writeFiles } from "../../support/local-files.ts";
-import { whenAll } from "../../support/scope.ts";
 import { needTools } from "../../support/tools.ts";
 
 describe("managing a tree", () => {
@@ -90,7 +90,7 @@ describe("managing a tree", () => {
       await assert.rejects(publish(target), { code: "USAGE" });
   });
 
-  test("publish, import and get leave the files that rsync leaves", whenAll, async () => {
+  test("publish, import and get leave the files that rsync leaves", async () => {
     needTools("rsync");
     const many = Array.from({ length: 300 }, (_, i) => `many/${i}.${i < 3 ? "c" : "o"}`);
     const source = local([
@@ -141,39 +141,35 @@ describe("managing a tree", () => {
     }
   });
 
-  test(
-    "verify lists what publish left out, and obeys only published ignore files",
-    whenAll,
-    async () => {
-      const site = local({
-        ".smaltiignore": "*.o",
-        ".git/HEAD": "",
-        "d/a": "",
-        "d/a.o": "",
-        "d/.git/HEAD": "",
-      });
-      await net.must("publish", site, "checked", "--include", "/d/.git");
-      assert.match(await notes("verify", site, "checked"), /skipped: ".git"\nskipped: "d.a.o"/);
-      assert.deepEqual((await json("verify", site, "checked")).skipped, [".git", "d/a.o"]);
-      await refused(/in 2 paths/, "verify", site, "checked", "--strict");
-      writeFiles(site, {
-        ".smaltiignore": "*",
-        "d/.smaltiignore": "*",
-        "d/extra": "",
-        "d/.git/hook": "",
-      });
-      await refused(
-        /hook.*a\.o.*extra.*in 3 paths/s,
-        "verify",
-        site,
-        "checked",
-        "--exclude",
-        ".smaltiignore",
-      );
-    },
-  );
+  test("verify lists what publish left out, and obeys only published ignore files", async () => {
+    const site = local({
+      ".smaltiignore": "*.o",
+      ".git/HEAD": "",
+      "d/a": "",
+      "d/a.o": "",
+      "d/.git/HEAD": "",
+    });
+    await net.must("publish", site, "checked", "--include", "/d/.git");
+    assert.match(await notes("verify", site, "checked"), /skipped: ".git"\nskipped: "d.a.o"/);
+    assert.deepEqual((await json("verify", site, "checked")).skipped, [".git", "d/a.o"]);
+    await refused(/in 2 paths/, "verify", site, "checked", "--strict");
+    writeFiles(site, {
+      ".smaltiignore": "*",
+      "d/.smaltiignore": "*",
+      "d/extra": "",
+      "d/.git/hook": "",
+    });
+    await refused(
+      /hook.*a\.o.*extra.*in 3 paths/s,
+      "verify",
+      site,
+      "checked",
+      "--exclude",
+      ".smaltiignore",
+    );
+  });
 
-  test("a trusted copy follows only the selected changes", whenAll, async () => {
+  test("a trusted copy follows only the selected changes", async () => {
     const copy = local(["old.o"]);
     for (const name of ["old", "new"]) {
       await net.must("publish", local([`${name}.c`, `${name}.o`]), "followed", "--delete");
@@ -190,88 +186,80 @@ describe("managing a tree", () => {
     }
   });
 
-  test(
-    ".git and an unreadable lost+found are left out, and a published .git stays until asked",
-    whenAll,
-    async () => {
-      const site = local({
-        f: "",
-        ".git/HEAD": "1",
-        "lost+found/1": "",
-        ".smaltiignore": ".s*",
-        ".secret": "",
-      });
-      chmodSync(`${site}/lost+found`, 0);
-      const unprivileged =
-        process.getuid?.() === 0
-          ? ["setpriv", "--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all"]
-          : [];
-      for (const args of [
-        ["publish", site, "site", "--include", ".git"],
-        ["get", "site", site],
-      ])
-        execFileSync(
-          "env",
-          [
-            ...unprivileged,
-            process.execPath,
-            main,
-            ...args,
-            "--home",
-            net.directory,
-            "--state",
-            at("state"),
-          ],
-          { stdio: "pipe" },
-        );
-      chmodSync(`${site}/lost+found`, 0o700);
-      assert.match(
-        await notes("publish", site, "site", "--delete"),
-        /--include \.git .*stay in the tree.*\.git\/HEAD/s,
+  test(".git and an unreadable lost+found are left out, and a published .git stays until asked", async () => {
+    const site = local({
+      f: "",
+      ".git/HEAD": "1",
+      "lost+found/1": "",
+      ".smaltiignore": ".s*",
+      ".secret": "",
+    });
+    chmodSync(`${site}/lost+found`, 0);
+    const unprivileged =
+      process.getuid?.() === 0
+        ? ["setpriv", "--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all"]
+        : [];
+    for (const args of [
+      ["publish", site, "site", "--include", ".git"],
+      ["get", "site", site],
+    ])
+      execFileSync(
+        "env",
+        [
+          ...unprivileged,
+          process.execPath,
+          main,
+          ...args,
+          "--home",
+          net.directory,
+          "--state",
+          at("state"),
+        ],
+        { stdio: "pipe" },
       );
-      writeFiles(site, [".git/new", "g"]);
-      const list = `${local({ list: ".git/HEAD\n.git/new\n.secret\ng" })}/list`;
-      assert.doesNotMatch(
-        await notes("publish", site, "site", "--delete", "--files-from", list),
-        /neither/,
-      );
-      assert.deepEqual(await paths("site"), [".git/HEAD", "f", "g"]);
-      await net.must("publish", site, "site", "--delete-excluded");
-      assert.deepEqual(await paths("site"), ["f", "g"]);
-    },
-  );
+    chmodSync(`${site}/lost+found`, 0o700);
+    assert.match(
+      await notes("publish", site, "site", "--delete"),
+      /--include \.git .*stay in the tree.*\.git\/HEAD/s,
+    );
+    writeFiles(site, [".git/new", "g"]);
+    const list = `${local({ list: ".git/HEAD\n.git/new\n.secret\ng" })}/list`;
+    assert.doesNotMatch(
+      await notes("publish", site, "site", "--delete", "--files-from", list),
+      /neither/,
+    );
+    assert.deepEqual(await paths("site"), [".git/HEAD", "f", "g"]);
+    await net.must("publish", site, "site", "--delete-excluded");
+    assert.deepEqual(await paths("site"), ["f", "g"]);
+  });
 
-  test(
-    "a link that leaves the tree gets a note, and --copy-links publishes its content",
-    whenAll,
-    async () => {
-      const top = local({ "site/f": "", "outside/g": "1" });
-      for (const [path, target] of Object.entries({
-        inside: "f",
-        dir: "../outside",
-        file: `${top}/outside/g`,
-      }))
-        symlinkSync(target, `${top}/site/${path}`);
-      assert.match(
-        await notes("publish", `${top}/site`, "links"),
-        /"dir" -> "..\/outside" and 1 more; --copy-links/,
-      );
-      await net.must("publish", `${top}/site`, "links", "--copy-links", "--delete");
-      assert.deepEqual([await text("links/dir/g"), await text("links/file")], ["1", "1"]);
-      writeFiles(top, { "outside/g": "2", list: "dir/g\nfile" });
-      await net.must(
-        "publish",
-        `${top}/site`,
-        "links",
-        "--copy-links",
-        "--files-from",
-        `${top}/list`,
-      );
-      assert.deepEqual([await text("links/dir/g"), await text("links/file")], ["2", "2"]);
-    },
-  );
+  test("a link that leaves the tree gets a note, and --copy-links publishes its content", async () => {
+    const top = local({ "site/f": "", "outside/g": "1" });
+    for (const [path, target] of Object.entries({
+      inside: "f",
+      dir: "../outside",
+      file: `${top}/outside/g`,
+    }))
+      symlinkSync(target, `${top}/site/${path}`);
+    assert.match(
+      await notes("publish", `${top}/site`, "links"),
+      /"dir" -> "..\/outside" and 1 more; --copy-links/,
+    );
+    await net.must("publish", `${top}/site`, "links", "--copy-links", "--delete");
+    assert.deepEqual([await text("links/dir/g"), await text("links/file")], ["1", "1"]);
+    writeFiles(top, { "outside/g": "2", list: "dir/g\nfile" });
+    await net.must(
+      "publish",
+      `${top}/site`,
+      "links",
+      "--copy-links",
+      "--files-from",
+      `${top}/list`,
+    );
+    assert.deepEqual([await text("links/dir/g"), await text("links/file")], ["2", "2"]);
+  });
 
-  test("a private key is refused, but only reported in a mirrored archive", whenAll, async (t) => {
+  test("a private key is refused, but only reported in a mirrored archive", async (t) => {
     const key = String(newKeyPair().privateKey.export({ format: "pem", type: "pkcs8" }));
     const source = local({
       key,
@@ -304,46 +292,42 @@ describe("managing a tree", () => {
     assert.ok(!requested.includes("/iso/"));
   });
 
-  test(
-    "a directory or a file goes to TREE/PATH, and the rest of the tree stays",
-    whenAll,
-    async () => {
-      await net.must("publish", local(["top", "sub/old", "file"]), "parts");
-      const source = local(["new", "skipped"]);
-      const { link } = await json(
-        "publish",
-        source,
-        "parts/sub",
-        "--delete",
-        "--exclude",
-        "/skipped",
-      );
-      await net.must("get", link, at("linked"));
-      assert.deepEqual(listFiles(at("linked")), ["new"]);
-      for (const target of ["parts", "parts/sub/renamed", "parts/dir/"])
-        await net.must("publish", `${source}/new`, target, "--delete");
-      await refused(/KIND_CHANGED/, "publish", source, "parts/file/below");
-      await refused(
-        /excluded file "sub\/new"/,
-        "publish",
-        local(["sub"]),
-        "parts",
-        "--delete",
-        "--exclude",
-        "new",
-      );
-      await net.must("publish", source, "parts/file/below", "--delete");
-      assert.deepEqual(await paths("parts"), [
-        "dir/new",
-        "file/below/new",
-        "file/below/skipped",
-        "new",
-        "sub/new",
-        "sub/renamed",
-        "top",
-      ]);
-    },
-  );
+  test("a directory or a file goes to TREE/PATH, and the rest of the tree stays", async () => {
+    await net.must("publish", local(["top", "sub/old", "file"]), "parts");
+    const source = local(["new", "skipped"]);
+    const { link } = await json(
+      "publish",
+      source,
+      "parts/sub",
+      "--delete",
+      "--exclude",
+      "/skipped",
+    );
+    await net.must("get", link, at("linked"));
+    assert.deepEqual(listFiles(at("linked")), ["new"]);
+    for (const target of ["parts", "parts/sub/renamed", "parts/dir/"])
+      await net.must("publish", `${source}/new`, target, "--delete");
+    await refused(/KIND_CHANGED/, "publish", source, "parts/file/below");
+    await refused(
+      /excluded file "sub\/new"/,
+      "publish",
+      local(["sub"]),
+      "parts",
+      "--delete",
+      "--exclude",
+      "new",
+    );
+    await net.must("publish", source, "parts/file/below", "--delete");
+    assert.deepEqual(await paths("parts"), [
+      "dir/new",
+      "file/below/new",
+      "file/below/skipped",
+      "new",
+      "sub/new",
+      "sub/renamed",
+      "top",
+    ]);
+  });
 
   test("cp, rm and rollback send no content, and log reports them", async () => {
     const { height } = await json(
@@ -376,103 +360,85 @@ describe("managing a tree", () => {
     );
   });
 
-  test(
-    "a mistaken edit changes nothing, and a removed tree comes back from a snapshot",
-    whenAll,
-    async () => {
-      await net.must("publish", local(["a", "d/b"]), "safe");
-      await net.must("snapshot", "create", "good");
-      await refused(/typo does not exist/, "rm", "safe/a", "safe/typo");
-      await refused(/whole tree/, "rm", "safe/");
-      await refused(/one tree/, "rm", "safe/a", "other/a");
-      await refused(/its own commands/, "rm", "snapshots/good");
-      await refused(/no height 9999/, "rollback", "safe", "9999");
-      await refused(/KIND_CHANGED/, "cp", "safe/d", "safe/a");
-      assert.equal((await json("rm", "safe", "--max-delete", "100%")).deleted, 2);
-      await net.must("rollback", "safe/d", "good");
-      await net.must("cp", "safe@good/a", "safe/d");
-      assert.deepEqual(await paths("safe"), ["d/a", "d/b"]);
-    },
-  );
+  test("a mistaken edit changes nothing, and a removed tree comes back from a snapshot", async () => {
+    await net.must("publish", local(["a", "d/b"]), "safe");
+    await net.must("snapshot", "create", "good");
+    await refused(/typo does not exist/, "rm", "safe/a", "safe/typo");
+    await refused(/whole tree/, "rm", "safe/");
+    await refused(/one tree/, "rm", "safe/a", "other/a");
+    await refused(/its own commands/, "rm", "snapshots/good");
+    await refused(/no height 9999/, "rollback", "safe", "9999");
+    await refused(/KIND_CHANGED/, "cp", "safe/d", "safe/a");
+    assert.equal((await json("rm", "safe", "--max-delete", "100%")).deleted, 2);
+    await net.must("rollback", "safe/d", "good");
+    await net.must("cp", "safe@good/a", "safe/d");
+    assert.deepEqual(await paths("safe"), ["d/a", "d/b"]);
+  });
 
-  test(
-    "edits obey grants and approvals, and a server cannot forge the log's publisher",
-    whenAll,
-    async (t) => {
-      const first = await json("publish", local(["mine/a", "theirs/b"]), "shared");
-      const grant = async (name: string, ...terms: string[]): Promise<string[]> => {
-        await createKeyFile(at(name), "publisher");
-        await administer(
-          "publisher",
-          "grant",
-          (await loadKeyFile(at(name), "publisher")).publicKey,
-          ...terms,
-        );
-        return ["--key", at(name)];
-      };
-      const { publicKey: senior } = await createKeyFile(at("senior"), "publisher");
-      const narrow = await grant("narrow", "shared/mine");
-      const junior = await grant("junior", "shared", "--with", senior, "--needs", "2");
-      await refused(/NOT_PERMITTED/, "rm", "shared/theirs", ...narrow);
-      await refused(
-        /no grant for "shared.theirs.b"/,
-        "rm",
-        "shared/theirs",
-        "--dry-run",
-        ...narrow,
-      );
-      await refused(/no grant for other/, "publish", local(["a"]), "other", "--dry-run", ...narrow);
-      await net.must("rm", "shared/mine", "--dry-run", ...narrow);
-      assert.match(
-        await notes("rm", "shared/mine", "--dry-run", "--key", at("absent")),
-        /grants were not checked/,
-      );
-      const { height } = await json("cp", "shared/theirs", "shared/mine", ...narrow);
-      const { stderr } = await net.run("rollback", "shared", String(first.height), ...junior);
-      assert.deepEqual(await paths("shared"), ["mine/a", "mine/b", "theirs/b"]);
-      await net.must(
+  test("edits obey grants and approvals, and a server cannot forge the log's publisher", async (t) => {
+    const first = await json("publish", local(["mine/a", "theirs/b"]), "shared");
+    const grant = async (name: string, ...terms: string[]): Promise<string[]> => {
+      await createKeyFile(at(name), "publisher");
+      await administer(
         "publisher",
-        "approve",
-        /approve (\w+)/.exec(stderr)?.[1] ?? stderr,
-        "--key",
-        at("senior"),
+        "grant",
+        (await loadKeyFile(at(name), "publisher")).publicKey,
+        ...terms,
       );
-      const liar = await serveFor(t, (request, response) => {
-        if (!request.url?.includes("/heights")) return void passOn(request, response, server);
-        const row = {
-          height,
-          tsMs: 0,
-          tree: "shared",
-          update: first.id,
-          publisher: "forged",
-        };
-        response.end(JSON.stringify({ heights: [row] }));
-      });
-      const [row] = (await json("log", "shared", "--from", liar)).heights;
-      assert.deepEqual([row.publisher, row.changes.added], [undefined, 1]);
-      assert.deepEqual(await paths("shared"), ["mine/a", "theirs/b"]);
-    },
-  );
+      return ["--key", at(name)];
+    };
+    const { publicKey: senior } = await createKeyFile(at("senior"), "publisher");
+    const narrow = await grant("narrow", "shared/mine");
+    const junior = await grant("junior", "shared", "--with", senior, "--needs", "2");
+    await refused(/NOT_PERMITTED/, "rm", "shared/theirs", ...narrow);
+    await refused(/no grant for "shared.theirs.b"/, "rm", "shared/theirs", "--dry-run", ...narrow);
+    await refused(/no grant for other/, "publish", local(["a"]), "other", "--dry-run", ...narrow);
+    await net.must("rm", "shared/mine", "--dry-run", ...narrow);
+    assert.match(
+      await notes("rm", "shared/mine", "--dry-run", "--key", at("absent")),
+      /grants were not checked/,
+    );
+    const { height } = await json("cp", "shared/theirs", "shared/mine", ...narrow);
+    const { stderr } = await net.run("rollback", "shared", String(first.height), ...junior);
+    assert.deepEqual(await paths("shared"), ["mine/a", "mine/b", "theirs/b"]);
+    await net.must(
+      "publisher",
+      "approve",
+      /approve (\w+)/.exec(stderr)?.[1] ?? stderr,
+      "--key",
+      at("senior"),
+    );
+    const liar = await serveFor(t, (request, response) => {
+      if (!request.url?.includes("/heights")) return void passOn(request, response, server);
+      const row = {
+        height,
+        tsMs: 0,
+        tree: "shared",
+        update: first.id,
+        publisher: "forged",
+      };
+      response.end(JSON.stringify({ heights: [row] }));
+    });
+    const [row] = (await json("log", "shared", "--from", liar)).heights;
+    assert.deepEqual([row.publisher, row.changes.added], [undefined, 1]);
+    assert.deepEqual(await paths("shared"), ["mine/a", "theirs/b"]);
+  });
 
-  test(
-    "taken-down content stops a rollback until it is excluded, and an import skips it",
-    whenAll,
-    async () => {
-      const source = local({ leak: "a leaked secret", good: "1" });
-      const { height } = await json("publish", source, "leaky");
-      await net.must("takedown", "leaky/leak", "--reason", "leaked");
-      assert.match(await net.must("log", "-n", "1"), /\(takedown\)/);
-      await net.must("publish", local(["other"]), "leaky", "--delete");
-      await refused(/"leak" was taken down/, "rollback", "leaky", String(height));
-      await net.must("rollback", "leaky", String(height), "--exclude", "/leak");
-      assert.deepEqual(await paths("leaky"), ["good"]);
-      assert.match(
-        await notes("import", "dir", writeFiles(source, ["new"]), "leaky"),
-        /taken down: "leak"/,
-      );
-      assert.deepEqual(await paths("leaky"), ["good", "new"]);
-    },
-  );
+  test("taken-down content stops a rollback until it is excluded, and an import skips it", async () => {
+    const source = local({ leak: "a leaked secret", good: "1" });
+    const { height } = await json("publish", source, "leaky");
+    await net.must("takedown", "leaky/leak", "--reason", "leaked");
+    assert.match(await net.must("log", "-n", "1"), /\(takedown\)/);
+    await net.must("publish", local(["other"]), "leaky", "--delete");
+    await refused(/"leak" was taken down/, "rollback", "leaky", String(height));
+    await net.must("rollback", "leaky", String(height), "--exclude", "/leak");
+    assert.deepEqual(await paths("leaky"), ["good"]);
+    assert.match(
+      await notes("import", "dir", writeFiles(source, ["new"]), "leaky"),
+      /taken down: "leak"/,
+    );
+    assert.deepEqual(await paths("leaky"), ["good", "new"]);
+  });
 
   test("content that neither the writers nor the publisher have is named as the cause", async () => {
     const leaf = (await scanDirectory(local(["never sent"]))).get("never sent")?.leaf;
@@ -488,7 +454,7 @@ describe("managing a tree", () => {
     );
   });
 
-  test("a large copy and its rollback go in parts", whenAll, async () => {
+  test("a large copy and its rollback go in parts", async () => {
     const files = Array.from(
       { length: 1200 },
       (_, i) => `from/${`${"x".repeat(240)}/`.repeat(4)}${i}`,

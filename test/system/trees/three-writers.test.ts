@@ -1,3 +1,4 @@
+// Tier: long
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { type Net, smalti, startNet } from "../../support/hosts/net.ts";

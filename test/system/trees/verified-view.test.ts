@@ -1,3 +1,4 @@
+// Tier: ci
 import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
