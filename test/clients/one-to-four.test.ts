@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

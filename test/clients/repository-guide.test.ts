@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";

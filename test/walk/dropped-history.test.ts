@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";

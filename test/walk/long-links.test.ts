@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 import assert from "node:assert/strict";
 import { connect as connectTcp, type Socket } from "node:net";
 import { after, afterEach, before, describe, test } from "node:test";

@@ -1,4 +1,4 @@
-// Tier: long, exclusive
+// Tier: ci, exclusive
 import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";

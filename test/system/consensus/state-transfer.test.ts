@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 import assert from "node:assert/strict";
 import { appendFile, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { request as ask, createServer } from "node:http";

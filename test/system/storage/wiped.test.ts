@@ -1,4 +1,4 @@
-// Tier: long, exclusive
+// Tier: ci, exclusive
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { appendFile, chmod, cp, rename, rm } from "node:fs/promises";

@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 // Random trees, local interference, two runs at once, and a failure of the nth file operation.
 
 import assert from "node:assert/strict";
