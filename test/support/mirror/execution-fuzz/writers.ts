@@ -103,7 +103,11 @@ export class Writers {
     for (const [i, share] of seal.shares.entries()) {
       const key = dice.keys.get(seal.holders.keys[i] as PublicKey);
       if (key === undefined || !hasShare(seal, i + 1) || dice.chance(0.4)) continue;
-      const own = { group, context, epoch, index: i + 1, share, hasShareKey: !!seal.recipients };
+      const form = {
+        hasShareKey: !!seal.recipients,
+        labelsProofs: hasRule("labelledProofs", state),
+      };
+      const own = { group, context, epoch, index: i + 1, share, ...form };
       const to = { to: configuration, recipients, random: dice.bytes };
       if (phase === "due")
         yield messageOf(this.#world, ["share", signReveal(own, key, dice.bytes)]);
