@@ -25,7 +25,7 @@ import { type FuzzWorld, verifier } from "./world.ts";
 import { messageOf } from "./writers.ts";
 
 /** The keys of a committee under the names that the evidence cases use: `w1 block`. */
-function castOf({ dice }: FuzzWorld, network: Network): Cast {
+export function castOf({ dice }: FuzzWorld, network: Network): Cast {
   const signer: Cast["signer"] = (name) => {
     const [writer = "", role] = name.split(" ");
     const member = network.writers[Number(writer.slice(1))];
@@ -126,10 +126,11 @@ export function split(world: FuzzWorld): readonly OrderedMessage[] {
       [author, signJoin(plan, side, dice.signerOf(network.writers[author]?.nodeKey))] as const;
     return encodeGroup(plan, side, new Map(plan.sides[side].map(join)));
   });
-  const read = readGroup(defined(own, "a group"), { network, verifier });
+  const document = defined(own, "a group");
+  const read = readGroup(document, { network, verifier });
   const fraction = read.ok ? networkAfterSplit(network, read.value) : read;
   assert.ok(fraction.ok, fraction.ok ? "" : fraction.error.detail);
-  world.continueAs(fraction.value);
+  world.continueAs(fraction.value, { kind: "split", document });
   world.count("split");
   return [messageOf(world, ["origin", defined(other, "a group")])];
 }

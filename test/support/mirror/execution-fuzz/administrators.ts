@@ -26,7 +26,8 @@ import {
 import { type FuzzWorld, faultsOf } from "./world.ts";
 import { messageOf } from "./writers.ts";
 
-function joinRequest(world: FuzzWorld): JoinRequest {
+/** The request of a new host to join the committee. */
+export function joinRequest(world: FuzzWorld): JoinRequest {
   const { dice, network } = world;
   const member = world.newMember();
   return signJoinRequest(network.group, member, {
@@ -181,6 +182,11 @@ export function refound(world: FuzzWorld): void {
   const at = { ...world.end, refounded };
   const next = successorOf(network, { configuration, at, tsMs: nowMs });
   assert.ok(next.ok);
-  world.continueAs(next.value);
+  world.continueAs(next.value, {
+    kind: "refounding",
+    configuration,
+    refounded,
+    commit: at.commit.index,
+  });
   world.count("refounding");
 }

@@ -44,8 +44,8 @@ class Run {
   /** The last batch, for reports. */
   batch: readonly OrderedMessage[] = [];
 
-  constructor(seed: number) {
-    this.world = new FuzzWorld(seed);
+  constructor(world: FuzzWorld) {
+    this.world = world;
     this.#mutator = new Mutator(this.world.dice);
     this.#writers = new Writers(this.world);
     this.#publishers = new Publishers(this.world, this.#mutator);
@@ -225,24 +225,34 @@ function hasEffect(before: MirrorState, { state, writes, events }: Executed): bo
   );
 }
 
-/**
- * Executes the history of a seed, and adds what happened to `counts`. Throws if execution or the judge throws, if
- * execution skips anything, or if a host that starts from a snapshot computes something else.
- */
-export function fuzzExecution(seed: number, steps: number, counts: Map<string, number>): void {
-  const run = new Run(seed);
+/** Executes the history of a seed in a world. Throws like {@link fuzzExecution}. */
+export function fuzzWorld(world: FuzzWorld, seed: number, steps: number): void {
+  const run = new Run(world);
   try {
     if (seed % 6 === 2) run.beginWithStage();
     if (seed % 4 > 1) run.beginWithKey();
     for (let step = 0; step < steps && !run.isOver; step++) run.step();
   } catch (cause) {
-    const { commit, protocol } = run.world.state;
+    const { commit, protocol } = world.state;
     const kinds = run.batch.map(({ kind }) => kindNames.get(kind)).join(", ");
-    const repeat = `npm run fuzz -- execution --seed ${seed} --seeds 1 --steps ${steps}`;
     const where = `after commit ${commit.index}, protocol version ${protocol}, batch of ${kinds}`;
-    throw new Error(`seed ${seed} fails ${where}; repeat: ${repeat}`, { cause });
+    throw new Error(`seed ${seed} fails ${where}`, { cause });
+  }
+}
+
+/**
+ * Executes the history of a seed, and adds what happened to `counts`. Throws if execution or the judge throws, if
+ * execution skips anything, or if a host that starts from a snapshot computes something else.
+ */
+export function fuzzExecution(seed: number, steps: number, counts: Map<string, number>): void {
+  const world = new FuzzWorld(seed);
+  try {
+    fuzzWorld(world, seed, steps);
+  } catch (cause) {
+    const repeat = `npm run fuzz -- execution --seed ${seed} --seeds 1 --steps ${steps}`;
+    throw new Error(`${(cause as Error).message}; repeat: ${repeat}`, { cause });
   } finally {
-    for (const [what, count] of run.world.counts) counts.set(what, (counts.get(what) ?? 0) + count);
+    for (const [what, count] of world.counts) counts.set(what, (counts.get(what) ?? 0) + count);
   }
 }
 

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { splitWrites } from "../../../../src/app/host/store/epochs/split-writes.ts";
+import { algorithms } from "../../../../src/app/shared/genesis/index.ts";
 import { judge } from "../../../../src/core/accountability/index.ts";
 import { type Digest, defined, flagDays } from "../../../../src/core/base/index.ts";
 import {
+  type Genesis,
   type Member,
   type Network,
   type NetworkParent,
@@ -34,10 +36,14 @@ import {
 } from "../../../../src/core/replica/index.ts";
 import type { StateStore } from "../../../../src/io/ports/index.ts";
 import { SodiumVerifier } from "../../../../src/io/signatures/index.ts";
+import type { Step } from "../../frozen/history.ts";
 import { execute } from "../execute.ts";
 import { Dice } from "./dice.ts";
 
 export const verifier: SodiumVerifier = new SodiumVerifier();
+
+/** The order time from which protocol version 1 applies its dated rules. */
+export const flagDayMs: number = Math.min(...Object.values(flagDays));
 
 /** Batches that a host restored from a snapshot executes beside the original. */
 const twinBatches = 4;
@@ -85,6 +91,11 @@ class Host {
   }
 }
 
+/** Fields of a genesis that replace those which the seed draws. */
+export type GenesisChoice = Partial<
+  Pick<Genesis, "timeMs" | "faults" | "consensus" | "protocol" | "embargoes" | "jointKeys">
+>;
+
 /** A network without consensus: it executes what it is given, and throws if anything throws or is skipped. */
 export class FuzzWorld {
   readonly dice: Dice;
@@ -93,19 +104,22 @@ export class FuzzWorld {
   readonly publishers: readonly string[];
   /** How often each notable thing happened. */
   readonly counts = new Map<string, number>();
+  /** Everything that happened since the genesis, so that another release can repeat it. */
+  readonly steps: Step[] = [];
   network: Network;
   nowMs: number;
+  maySkip = false;
   #twin: { readonly host: Host; left: number } | undefined;
   #names = 0;
 
-  constructor(seed: number) {
+  constructor(seed: number, chosen: GenesisChoice = {}) {
     const dice = new Dice(seed);
     this.dice = dice;
-    const n = dice.oneOf(4, 4, 4, 4, 5, 7);
+    const n = chosen.faults?.n ?? dice.oneOf(4, 4, 4, 4, 5, 7);
     const publishers = [0, 1, 2].map(() => dice.newKey().publicKey);
     this.publishers = publishers;
     // Version 1 changes its rules at dates, which some runs pass.
-    this.nowMs = Math.min(...Object.values(flagDays)) + dice.oneOf(-1e10, -3_600_000, 1e10);
+    this.nowMs = chosen.timeMs ?? flagDayMs + dice.oneOf(-1e10, -3_600_000, 1e10);
     const made = networkOf(
       {
         name: "fuzz",
@@ -118,8 +132,9 @@ export class FuzzWorld {
         ...(seed % 2 === 0
           ? { protocol: 2 + ((seed / 2 + 1) % 3) }
           : { embargoes: true, jointKeys: true }),
+        ...chosen,
       },
-      [dag],
+      algorithms,
     );
     assert.ok(made.ok);
     this.network = made.value;
@@ -147,6 +162,7 @@ export class FuzzWorld {
     this.nowMs += 10;
     const digest = sha256(Buffer.from(`${this.network.group} ${index}`));
     const batch = { index, digest, tsMs: this.nowMs, applications, messages };
+    this.steps.push({ kind: "batch", batch });
     // Hosts also judge evidence outside of the order, by the newest rules.
     for (const { kind, bytes } of messages)
       if (kind === messageKinds.evidence) {
@@ -173,6 +189,7 @@ export class FuzzWorld {
     const done = execute(host.state, batch, {
       view,
       config: mirrorConfigOf(this.network, verifier),
+      maySkip: this.maySkip,
     });
     assert.ok("state" in done, "every change list is there");
     host.state = done.state;
@@ -199,6 +216,7 @@ export class FuzzWorld {
     const { network, state } = this;
     const next = successorOf(network, { configuration, at: this.end, tsMs: state.tsMs });
     assert.ok(next.ok, "the decided configuration is valid");
+    this.steps.push({ kind: "epoch" });
     this.network = next.value;
     const restored = this.host.restored();
     this.host.state = successorState(state, next.value);
@@ -213,7 +231,8 @@ export class FuzzWorld {
   }
 
   /** Continues as a refounded network or as a group that split off, with the writes of a real host. */
-  continueAs(network: Network): void {
+  continueAs(network: Network, step: Step): void {
+    this.steps.push(step);
     this.host.data.set(stateKeys.certifiedState, encodeState(this.state));
     this.host.write(new Map(splitWrites(this.host as unknown as StateStore, network)));
     const state = decodeState(defined(this.host.get(stateKeys.mirror), "the new state"));
