@@ -16,7 +16,7 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
   { release: "dfc8607", format: 0, tail: 3, text: "second\n", hasRegisters: false },
   { release: "72dbc73", format: 1, tail: 3, text: "third\n", hasRegisters: true },
   { release: "e2358df", format: 2, tail: 3, text: "third\n", hasRegisters: true, hasEmbargo: true },
-  ...["b51a3d6b", "0.4.0"].map((release) => ({
+  ...["b51a3d6b", "0.4.0", "c91f04a4"].map((release) => ({
     release,
     format: 3,
     tail: 3,

@@ -21,7 +21,7 @@ import { tier } from "../../support/scope.ts";
 import { needPythonPackage, runTool } from "../../support/tools.ts";
 
 // Every test that runs a released program is in this file, so that each release is built once.
-const commits = ["72dbc73", "e2358df", "b51a3d6b"] as const;
+const commits = ["72dbc73", "e2358df", "b51a3d6b", "c91f04a4"] as const;
 type Commit = (typeof commits)[number];
 const releases = new Map<Commit, Release>();
 const release = (commit: Commit): Release => defined(releases.get(commit), "the release is built");
@@ -141,6 +141,43 @@ async function untilReshared(net: Net, epoch: number): Promise<void> {
   await until(isDone, 60_000, () => `epoch ${epoch} has all shares: ${JSON.stringify(rows)}`);
 }
 
+/** Which hosts change to which program, and what else happens meanwhile. `name` names the load. */
+interface Restarts {
+  readonly program: string;
+  readonly order: readonly string[];
+  readonly name: string;
+  whileStopped?(host: HostProcess): Promise<void>;
+  afterFirst?(): Promise<void>;
+}
+
+/** Restarts hosts one by one while clients append and publish. Adds that load to `loads`, and checks all of them. */
+async function restartUnderLoad(net: Net, loads: Load[], restarts: Restarts): Promise<void> {
+  const { program, order, name } = restarts;
+  const load = new Load(net, { seed: loads.length, name });
+  loads.push(load);
+  load.start({ clients: 3, publishEveryMs: 500 });
+  try {
+    for (const one of order) {
+      const host = net.host(one);
+      const [acked, published] = [load.acked.length, load.published.length];
+      await host.end();
+      await restarts.whileStopped?.(host);
+      host.program = program;
+      await host.start();
+      const isServed = (): boolean =>
+        load.acked.length > acked + 5 && load.published.length > published;
+      await until(isServed, 30_000, `the network takes updates beside ${one}`);
+      if (one === order[0]) await restarts.afterFirst?.();
+    }
+  } finally {
+    await load.stop();
+  }
+  await checkHistory(net, loads);
+  await noEvidence(net);
+  for (const host of net.hosts.values())
+    assert.doesNotMatch(host.log, /MALFORMED/, `${host.host.name}`);
+}
+
 for (const { commit, named, hasShares } of [
   { commit: "72dbc73", named: "0.1.0", hasShares: false },
   { commit: "e2358df", named: "0.2.0", hasShares: true },
@@ -157,32 +194,19 @@ for (const { commit, named, hasShares } of [
 
     /** Restarts the hosts one by one with another program, while clients append and publish. */
     async function move(program: string, order: readonly string[], name: string): Promise<void> {
-      const load = new Load(net, { seed: loads.length, name });
-      loads.push(load);
-      load.start({ clients: 3, publishEveryMs: 500 });
-      try {
-        for (const one of order) {
-          const host = net.host(one);
-          const [acked, published] = [load.acked.length, load.published.length];
-          await host.end();
-          if (program !== main) await net.must("downgrade", "--home", host.host.home);
-          host.program = program;
-          await host.start();
-          const isServed = (): boolean =>
-            load.acked.length > acked + 5 && load.published.length > published;
-          await until(isServed, 30_000, `the network takes updates beside ${one}`);
-          if (one !== order[0]) continue;
+      await restartUnderLoad(net, loads, {
+        program,
+        order,
+        name,
+        async whileStopped({ host }) {
+          if (program !== main) await net.must("downgrade", "--home", host.home);
+        },
+        async afterFirst() {
           const status = await statusOfAll(net);
           for (const shown of [named, version])
             assert.ok(status.includes(`release ${shown}`), status);
-        }
-      } finally {
-        await load.stop();
-      }
-      await checkHistory(net, loads);
-      await noEvidence(net);
-      for (const host of net.hosts.values())
-        assert.doesNotMatch(host.log, /MALFORMED/, `${host.host.name}`);
+        },
+      });
     }
 
     test("goes over to this one host by host, readers first, and back", tier("long"), async () => {
@@ -220,6 +244,86 @@ for (const { commit, named, hasShares } of [
       await assertOpens(net, shared.embargo);
     });
   });
+
+describe("a living network of release c91f04a4", () => {
+  const released = (): string => release("c91f04a4").main;
+  const loads: Load[] = [];
+  let net: Net;
+  let key: string;
+  let embargo: Embargo;
+  let epoch = 0;
+
+  before(async () => {
+    net = await startMixed({ writers: 4, readers: 1, protocol: 5 }, released);
+    const run = commandsOf(net, "c91f04a4");
+    key = await createKey(run);
+    embargo = await publishEmbargo(net, run, "later");
+  });
+  after(() => net?.stop());
+
+  const move = (program: string, order: readonly string[]): Promise<void> =>
+    restartUnderLoad(net, loads, { program, order, name: `load${loads.length}` });
+
+  /** Has `w3` and `r0` miss updates and an epoch change. Only hosts of the other release can then supply them. */
+  async function assertCatchesUp(): Promise<void> {
+    const [source, writer, reader] = [net.host("w0"), net.host("w3"), net.host("r0")];
+    for (const name of ["w0", "w1", "w2"])
+      for (const behind of [writer, reader])
+        assert.notEqual(net.host(name).program, behind.program);
+    await Promise.all([writer.end(), reader.end()]);
+    await publishFile(net, `in epoch ${epoch}`);
+    await net.must("epoch", "end");
+    const text = `in epoch ${++epoch}`;
+    await publishFile(net, text);
+    const { height } = await source.status();
+    const startAndRead = async (host: HostProcess): Promise<void> => {
+      await host.start();
+      await net.agree(height, 60_000);
+      const isServed = async (): Promise<boolean> =>
+        (await (await fetch(`${host.http}/files/text`)).text()) === text;
+      await until(isServed, 60_000, `${host.host.name} serves what it missed`);
+      assert.equal((await host.status()).epoch, epoch);
+    };
+    await startAndRead(reader);
+    await reader.end();
+    await rm(join(reader.host.home, "data"), { recursive: true });
+    await startAndRead(reader);
+    await reader.end();
+    await startAndRead(writer);
+    await reader.start();
+    await untilReshared(net, epoch);
+    // Now the quorum needs the writer that has caught up.
+    await net.host("w1").end();
+    await assertSigns(net, key, `${text}\n`);
+    await net.host("w1").start();
+    await net.agree(height, 60_000);
+  }
+
+  test("takes in hosts of this release, which catch up from the released ones", async () => {
+    await move(main, ["r0", "w3"]);
+    await assertCatchesUp();
+  });
+
+  test("goes over to this release, and hosts that go back catch up from it", async () => {
+    await move(main, ["w1", "w0", "w2"]);
+    await move(released(), ["w3", "r0"]);
+    await assertCatchesUp();
+  });
+
+  test("reaches the newest protocol version with its key and its embargo", async () => {
+    await move(main, ["w3", "r0"]);
+    if (protocolVersions.newest > 5) {
+      await net.must("epoch", "upgrade");
+      await net.must("epoch", "end");
+      await untilReshared(net, ++epoch);
+    }
+    await untilProtocol(net, protocolVersions.newest);
+    await assertSigns(net, key, "after the upgrade\n");
+    await assertOpens(net, embargo);
+    assert.equal(await commandsOf(net, "c91f04a4")("cat", "later/text"), "not yet");
+    await noEvidence(net);
+  });
+});
 
 describe("a network of protocol version 4 with hosts of b51a3d6b and of this release", () => {
   // Every quorum of three has writers of both releases.
