@@ -103,7 +103,7 @@ function worldsOf(file) {
   if (/\/register(s|-server)?\//.test(file)) return [{ registers: true }];
   if (/core\/pbft/.test(file)) return [{ consensus: "pbft" }, { consensus: "collector" }];
   if (
-    /core\/(committee|proof)|succession|app\/host\/store\/\w+\/(state-transfer|rewind|replay|rebuild|epoch-trail|contested)/.test(
+    /core\/(committee|proof|sync)|host\/sync|succession|app\/host\/store\/\w+\/(state-transfer|rewind|replay|rebuild|epoch-trail|contested)/.test(
       file,
     )
   )

@@ -6,7 +6,8 @@
  * `kernel` has the scheduler, network, disk, stores and linearizability checker; `consensus` the world of one
  * committee, with its fault injectors, clients and invariant checks; `adversaries` the Byzantine writers, readers and
  * publisher, and the Twins schedules. `epochs`, `registers` and `swarm` simulate reconfiguration, atomic registers and
- * the broadcast to readers. `pictures` draws timelines and the figures of the manual. `mutants` lists the bugs that
+ * the broadcast to readers. `sync` connects simulated hosts to the shipped code for catching up.
+ * `pictures` draws timelines and the figures of the manual. `mutants` lists the bugs that
  * mutation testing plants, and `corpus.json` the seeds that once failed.
  */
 
@@ -50,7 +51,9 @@ export { EpochWorld } from "./epochs/epoch-world.ts";
 export { SimBlobStore } from "./kernel/blob-store.ts";
 export { createSignatures } from "./kernel/crypto.ts";
 export { diskFaults, SimDisk } from "./kernel/disk.ts";
+export { SimHttp } from "./kernel/http.ts";
 export { isLinearizable, type Operation } from "./kernel/linearizable.ts";
+export { Lines } from "./kernel/lines.ts";
 export { SimNetwork } from "./kernel/network.ts";
 export { Scheduler } from "./kernel/scheduler.ts";
 export { neverReached } from "./kernel/sometimes.ts";
@@ -73,3 +76,4 @@ export { type RegisterOutcome, runRegisters } from "./registers/register-run.ts"
 export { RegisterWorld } from "./registers/register-world.ts";
 export { Swarm, type SwarmOptions } from "./swarm/swarm.ts";
 export { drawSwarm, measureSwarm } from "./swarm/swarm-measure.ts";
+export { SimSync } from "./sync/sim-sync.ts";

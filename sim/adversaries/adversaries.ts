@@ -1,4 +1,4 @@
-import { type Author, Round } from "../../src/core/base/index.ts";
+import { type Author, Prng, Round } from "../../src/core/base/index.ts";
 import { type Block, blockFromWire, nameOf, type VerifiedBlock } from "../../src/core/dag/index.ts";
 import { isPbftMessage } from "../../src/core/pbft/index.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
@@ -13,7 +13,9 @@ import {
   randomDigest,
 } from "./adversary.ts";
 import { forgeBlock, forgeCosignature } from "./forge.ts";
+import { forger } from "./forger.ts";
 import { livenessAdversaries } from "./liveness-adversaries.ts";
+import { Rewriter } from "./rewrite.ts";
 import { votingAdversaries } from "./voting-adversaries.ts";
 
 export const equivocator: Adversary = perBlock(
@@ -257,6 +259,23 @@ const twins: Adversary = {
   },
 };
 
+const rewriter: Adversary = {
+  name: "rewriter",
+  description:
+    "alters any field of some messages, by what it sees of their recipient, and signs them again",
+  corrupt: (writer, world) => {
+    const random = new Prng(world.random.next());
+    const [rewriting, chance] = [new Rewriter(random), 0.3 / 4 ** random.below(3)];
+    world.signatures.compromise(writer.id);
+    interceptOutgoing(writer, (frame, peer) => {
+      if (!random.chance(chance)) return [{ frame }];
+      world.countMisbehaviour("rewriter");
+      const altered = { frame: rewriting.rewrite(frame, world.positionsOf(`w${peer}`)) };
+      return random.chance(0.5) ? [altered] : [{ frame }, altered];
+    });
+  },
+};
+
 export const adversaries: readonly Adversary[] = [
   twins,
   equivocator,
@@ -277,4 +296,6 @@ export const adversaries: readonly Adversary[] = [
   ...livenessAdversaries,
   ...votingAdversaries,
   relayAdversary,
+  rewriter,
+  forger,
 ];

@@ -19,7 +19,8 @@ import {
   randomDigest,
 } from "./adversary.ts";
 import { withPayload } from "./forge.ts";
-import { type Script, ScriptedWriter } from "./scripted-writer.ts";
+import { boundaryValues } from "./rewrite.ts";
+import { compliantScript, type Script, ScriptedWriter } from "./scripted-writer.ts";
 
 /** Adversaries that attack liveness: they withhold what others need, and send what is expensive to process. */
 
@@ -39,15 +40,7 @@ function scriptedAdversary(
     description,
     corrupt: (writer, world) => {
       const context: ScriptContext = { writer, world, scripted: () => scripted };
-      const script: Script = {
-        sendsTo: () => true,
-        votes: () => [],
-        junk: () => [],
-        participates: () => true,
-        ignores: () => false,
-        ownParent: () => undefined,
-        ...createScript(context),
-      };
+      const script: Script = { ...compliantScript, ...createScript(context) };
       const scripted: ScriptedWriter = new ScriptedWriter(writer, world, {
         ...script,
         onMisbehaviour: () => world.countMisbehaviour(name),
@@ -98,17 +91,6 @@ const hoarder = scriptedAdversary(
     };
   },
 );
-
-/** Boundary values of numeric fields. */
-const boundaryValues = [
-  0,
-  1,
-  2 ** 16,
-  2 ** 31,
-  2 ** 32 - 2,
-  2 ** 32 - 1,
-  Number.MAX_SAFE_INTEGER,
-] as const;
 
 const sniper = scriptedAdversary(
   "sniper",

@@ -1,5 +1,5 @@
 import { type Author, Author as authorOf, Digest, Round } from "../../src/core/base/index.ts";
-import { encodePayload } from "../../src/core/consensus/index.ts";
+import { encodePayload, type Segment } from "../../src/core/consensus/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import {
   type Block,
@@ -35,6 +35,26 @@ export interface Script {
   readonly ignores: (author: Author, round: number) => boolean;
   /** The first parent of its block in a round, if that is not its previous block. */
   readonly ownParent: (round: number) => Ref | undefined;
+  /** The payload of its next block. */
+  readonly payload: () => readonly Segment[];
+}
+
+/** Makes an empty block in every round, and shows it to all. */
+export const compliantScript: Script = {
+  sendsTo: () => true,
+  votes: () => [],
+  junk: () => [],
+  participates: () => true,
+  ignores: () => false,
+  ownParent: () => undefined,
+  payload: () => [],
+};
+
+/** The optional parts of a block. `laterMs` is added to its time. */
+interface BlockExtras {
+  readonly commitVotes?: readonly CommitVote[];
+  readonly segments?: readonly Segment[];
+  readonly laterMs?: number;
 }
 
 /** Counts each block of a scripted writer as misbehaviour. */
@@ -116,7 +136,7 @@ export class ScriptedWriter {
     this.#store(block.value);
     const { round } = block.value.ref;
     const { parentQuorum } = dagConfigOf(this.#world.network).rule;
-    const authors = this.#refsAt(round).length;
+    const authors = this.refsAt(round).length;
     const newest = this.#ownBlocks.at(-1)?.ref.round ?? 0;
     if (authors >= parentQuorum - Number(newest < round) && round >= newest)
       this.#propose(round + 1);
@@ -142,7 +162,10 @@ export class ScriptedWriter {
     const hasPrevious = this.#rounds.get(round - 1)?.has(this.#writer.author);
     if (hasPrevious !== true && round > 1 && newest < round - 1) this.#propose(round - 1);
     if (!this.#script.participates(round)) return;
-    const block = this.signBlock(round, this.#parents(round), this.#script.votes(round));
+    const block = this.signBlock(round, this.#parents(round), {
+      commitVotes: this.#script.votes(round),
+      segments: this.#script.payload(),
+    });
     if (block === undefined) return;
     this.#ownBlocks.push(block);
     this.#store(block as VerifiedBlock);
@@ -150,12 +173,20 @@ export class ScriptedWriter {
     for (const peer of this.#links.keys()) this.#sendBlock(peer, block);
   }
 
+  /** Serves a block to those who ask for it. */
+  offer(block: Block): void {
+    this.#blocks.set(refKey(block.ref), block as VerifiedBlock);
+  }
+
+  push(peer: Author, { wire }: Block): void {
+    if (this.#links.get(peer)?.hasHandshake === true)
+      this.#send(peer, encodeMessage({ type: "block", wire }));
+  }
+
   #sendBlock(peer: Author, block: Block): void {
     if (this.#links.get(peer)?.hasHandshake !== true) return;
-    for (const junk of this.#script.junk(block, peer))
-      this.#send(peer, encodeMessage({ type: "block", wire: junk.wire }));
-    if (this.#script.sendsTo(block, peer))
-      this.#send(peer, encodeMessage({ type: "block", wire: block.wire }));
+    for (const junk of this.#script.junk(block, peer)) this.push(peer, junk);
+    if (this.#script.sendsTo(block, peer)) this.push(peer, block);
   }
 
   #parents(round: number): Ref[] {
@@ -165,7 +196,7 @@ export class ScriptedWriter {
       this.#ownBlocks.at(-1)?.ref ??
       genesisRef(config, this.#writer.author);
     if (round > 1) {
-      const previous = this.#refsAt(round - 1).filter(({ author }) => author !== own.author);
+      const previous = this.refsAt(round - 1).filter(({ author }) => author !== own.author);
       return [own, ...previous.sort((a, b) => a.author - b.author)];
     }
     const others = Array.from({ length: config.rule.n }, (_, i) => authorOf(i));
@@ -178,7 +209,7 @@ export class ScriptedWriter {
   }
 
   /** Returns the blocks of a round that it uses as parents. */
-  #refsAt(round: number): Ref[] {
+  refsAt(round: number): Ref[] {
     const refs = [...(this.#rounds.get(round)?.values() ?? [])];
     return refs.filter(({ author }) => !this.#script.ignores(author, round));
   }
@@ -187,13 +218,13 @@ export class ScriptedWriter {
   signBlock(
     round: number,
     parents: readonly Ref[],
-    commitVotes: readonly CommitVote[] = [],
+    { commitVotes = [], segments = [], laterMs = 0 }: BlockExtras = {},
   ): Block | undefined {
     const config = this.#config;
     const direct = parents.filter((parent) => parent.round === round - 1).length;
     if (direct < config.rule.parentQuorum) return undefined;
-    const payload = encodePayload([]);
-    const clockMs = this.#writer.wallMs();
+    const payload = encodePayload(segments);
+    const clockMs = this.#writer.wallMs() + laterMs;
     const header: Header = {
       group: config.group,
       epoch: config.epoch,
@@ -201,7 +232,7 @@ export class ScriptedWriter {
       round: Round(round),
       tsMs: this.abstainsIn ? blockTime(clockMs, this.abstainsIn(round)) : clockMs,
       parents,
-      payload: { digest: sha256(payload), bytes: payload.length, segments: 0 },
+      payload: { digest: sha256(payload), bytes: payload.length, segments: segments.length },
       commitVotes,
     };
     const bytes = encodeHeader(header);

@@ -1,4 +1,4 @@
-import type { Digest, Prng } from "../../src/core/base/index.ts";
+import { type Digest, limits, type Prng } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import {
   changesDigest,
@@ -8,6 +8,7 @@ import {
 } from "../../src/core/mirror/index.ts";
 import { type File, SharedPaths } from "./shared-paths.ts";
 import type { SimWriter } from "./sim-writer.ts";
+import type { Stress } from "./stress.ts";
 import type { World } from "./world.ts";
 
 const trees = ["alpha", "beta"];
@@ -33,6 +34,23 @@ export class Clients {
     });
   }
 
+  /** Sends the large messages of a seed with stress at a random time, through a slow writer if there is one. */
+  startBulk({ bulkBytes, busyMs, lines }: Stress, untilMs: number): void {
+    const { scheduler, honestWriters } = this.#world;
+    const atMs = this.#random.below(Math.max(1, untilMs - busyMs));
+    scheduler.after(atMs, () => {
+      const writer = honestWriters.find(({ id }) => lines.has(id)) ?? this.#pickWriter();
+      const size = limits.messageBytesMax;
+      for (let sent = size; sent <= bulkBytes && writer !== undefined; sent += size)
+        this.append(writer, size);
+    });
+    for (let ms = atMs; ms < Math.min(untilMs, atMs + busyMs); ms += 100)
+      scheduler.after(ms, () => {
+        const writer = this.#pickWriter();
+        if (writer !== undefined) this.append(writer);
+      });
+  }
+
   #request(): void {
     const writer = this.#pickWriter();
     if (writer === undefined) return;
@@ -48,9 +66,9 @@ export class Clients {
     return available[this.#random.below(Math.max(1, available.length))];
   }
 
-  /** Submits a message. Returns its text, or `undefined` if the writer refuses it. */
-  append(writer: SimWriter): string | undefined {
-    const text = `m${this.#count++} via ${writer.id}`;
+  /** Submits a message of at least `bytes`. Returns its text, or `undefined` if the writer refuses it. */
+  append(writer: SimWriter, bytes = 0): string | undefined {
+    const text = `m${this.#count++} via ${writer.id}`.padEnd(bytes);
     this.#world.submitted.set(text, writer.id);
     if (writer.append(Buffer.from(text)) === undefined) return undefined;
     if (writer.isHonest) this.#world.submittedMs.set(text, this.#world.scheduler.nowMs);

@@ -151,8 +151,8 @@ export class InvariantChecker implements HostObserver {
   ): void {
     if (!host.isHonest) return;
     let index = position.firstMessage;
-    for (const { text, ticket } of messagesIn(batch, position.appends)) {
-      if (index === this.messages.length) this.#appendMessage(text, index);
+    for (const { text, ticket, author } of messagesIn(batch, position.appends)) {
+      if (index === this.messages.length) this.#appendMessage(text, author);
       else if (this.messages[index] !== text)
         this.fail("I2", `${host.id} has "${text}" at ${index}, others "${this.messages[index]}"`);
       if (ticket !== 0) {
@@ -163,8 +163,11 @@ export class InvariantChecker implements HostObserver {
     }
   }
 
-  #appendMessage(text: string, index: number): void {
-    this.messages.push(text);
+  #appendMessage(text: string, author: Author): void {
+    const index = this.messages.push(text) - 1;
+    // A writer that rewrites its payload is the client of what it invents.
+    if (!this.#world.submitted.has(text) && this.#world.plan.corrupt.get(author) === "rewriter")
+      return;
     const before = this.#indices.get(text);
     this.#indices.set(text, index);
     if (before !== undefined && !this.#world.mayRepeat(text))
@@ -280,16 +283,17 @@ export class InvariantChecker implements HostObserver {
    */
   checkConvictions(hosts: readonly HostInfo[], healedMs: number): void {
     const { nowMs } = this.#world.scheduler;
+    const withinMs = convictedWithinMs + (this.#world.plan.stress?.slackMs ?? 0);
     for (const { id, incarnation, author, atMs } of this.#discoveries) {
       const fromMs = Math.max(atMs, healedMs);
       const isSameIncarnation = hosts.some(
         (host) => host.id === id && host.incarnation === incarnation,
       );
-      if (!isSameIncarnation || nowMs < fromMs + convictedWithinMs) continue;
+      if (!isSameIncarnation || nowMs < fromMs + withinMs) continue;
       for (const host of hosts) {
         const tookMs = (this.#convictedMs.get(`${host.id} ${author}`) ?? nowMs + 1) - fromMs;
         this.slowestProofMs = Math.max(this.slowestProofMs, tookMs);
-        if (tookMs > convictedWithinMs)
+        if (tookMs > withinMs)
           this.fail(
             "I16",
             `${host.id} has no evidence against w${author} after ${tookMs} ms, ${id} has`,

@@ -74,9 +74,12 @@ export class Liveness {
     if (!plan.isByzantineOnly || nowMs >= plan.stormMs) return;
     for (const [text, atMs] of submittedMs) {
       const sinceMs = Math.max(atMs, startupMs);
-      if (nowMs <= sinceMs + orderedWithinMs) return;
+      if (nowMs <= sinceMs + orderedWithinMs + (plan.stress?.slackMs ?? 0)) return;
       submittedMs.delete(text);
-      return check.fail("L", `"${text}" is not ordered after ${Math.round(nowMs - sinceMs)} ms`);
+      return check.fail(
+        "L",
+        `"${text.trimEnd()}" is not ordered after ${Math.round(nowMs - sinceMs)} ms`,
+      );
     }
   }
 

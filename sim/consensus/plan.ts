@@ -4,6 +4,7 @@ import { commitRule, type RuleName } from "../../src/core/dag/index.ts";
 import { lies } from "../adversaries/lies.ts";
 import type { DiskPlan } from "../kernel/disk.ts";
 import type { NetworkConditions } from "../kernel/network.ts";
+import { describeStress, drawStress, type Stress } from "./stress.ts";
 
 /** Kinds of injected fault. A seed turns each on or off; shrinking turns them off one by one. */
 export const faultKinds = [
@@ -100,11 +101,18 @@ const combinableNames = ["reticent", "numerologist", "filler", "flooder", "boast
 export type AdversaryName =
   | (typeof adversaryNames)[number]
   | (typeof votingNames)[number]
-  | (typeof relayNames)[number];
+  | (typeof relayNames)[number]
+  | "rewriter"
+  | "forger";
 
 /** Returns the adversaries that apply to an algorithm. */
 export function adversariesAgainst(consensus: ConsensusName): readonly AdversaryName[] {
-  return [...drawableAdversaries(consensus), ...relayNames];
+  return [...drawableAdversaries(consensus), ...relayNames, ...generativeAdversaries(consensus)];
+}
+
+/** Adversaries that follow no scenario. Only seeds with stress draw them. */
+function generativeAdversaries(consensus: ConsensusName): readonly AdversaryName[] {
+  return consensus === "dag" ? ["forger", "rewriter"] : ["rewriter"];
 }
 
 function drawableAdversaries(consensus: ConsensusName): readonly AdversaryName[] {
@@ -147,6 +155,8 @@ export interface Plan {
   readonly hasMaliciousPublisher: boolean;
   /** Writers publish their opinions. Only a third of the seeds: each statement causes rounds that cost time. */
   readonly publishesOpinions: boolean;
+  /** `undefined`: lines have no limit, limits have their real size, and sources tell the truth about batches. */
+  readonly stress: Stress | undefined;
   /** After a power cut, the power fails again while the host starts. */
   readonly isPowerUnstable: boolean;
   /**
@@ -213,6 +223,8 @@ export interface PlanOptions {
   /** The DAG by default. */
   readonly consensus?: ConsensusName;
   readonly protocol?: number;
+  /** Adds the conditions of `stress.ts`, adversaries that follow no scenario, and more collusion. */
+  readonly stress?: true;
 }
 
 /** Three seeds of four run the newest protocol version, and the others an earlier one. */
@@ -224,6 +236,35 @@ export function protocolForSeed(seed: number): number {
 
 /** Draws a plan from a seed. `options` fix parts of it. */
 export function planOf(seed: number, options: PlanOptions = {}): Plan {
+  if (options.stress !== true) return basePlanOf(seed, options);
+  const random = new Prng(seed ^ 0x57e55);
+  const base = basePlanOf(seed, random.chance(0.3) ? { n: 7, ...options } : options);
+  const isFixed = options.adversary !== undefined || options.cheats !== undefined;
+  const corrupt = isFixed ? base.corrupt : drawCoalition(random, base);
+  const mayBeSlow = ![...corrupt.values()].some((names) =>
+    /forger|filler|flooder|hoarder/.test(names),
+  );
+  const stress = drawStress(random, { writers: base.n, readers: base.readers, mayBeSlow });
+  return {
+    ...base,
+    corrupt,
+    stress,
+    isByzantineOnly: corrupt.size > 0 && base.faultKinds.size === 0,
+  };
+}
+
+/** In most seeds, as many writers as the rule tolerates are Byzantine in the same way, and work together. */
+function drawCoalition(random: Prng, { n, rule, consensus, corrupt }: Plan): Plan["corrupt"] {
+  if (random.chance(0.4)) return corrupt;
+  const name = pick(
+    random,
+    consensus === "dag" ? ["forger", "forger", "rewriter"] : ["rewriter", "twins"],
+  );
+  const authors = random.shuffled(Array.from({ length: n }, (_, i) => i));
+  return new Map(authors.slice(0, rule.budget.f).map((author) => [author, name]));
+}
+
+function basePlanOf(seed: number, options: PlanOptions): Plan {
   const random = new Prng(seed);
   const drawn = pick(random, drawnSizes);
   const { consensus = "dag", protocol = protocolForSeed(seed) } = options;
@@ -275,6 +316,7 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
     hasMaliciousPublisher: new Prng(seed ^ 0xbad).chance(0.3) && options.fault === undefined,
     publishesOpinions: lateRandom.chance(1 / 3),
     isPowerUnstable: lateRandom.chance(0.5),
+    stress: undefined,
     fault: options.fault,
   };
 }
@@ -336,7 +378,6 @@ function drawConditions(random: Prng, enabled: ReadonlySet<FaultKind>): NetworkC
     tail: random.chance(0.3) ? 0.002 : 0,
     clog: enabled.has("clogs") ? 0.002 : 0,
     cut: enabled.has("cuts") ? 0.002 : 0,
-    bandwidth: 1e6,
   };
 }
 
@@ -353,6 +394,7 @@ export function describePlan(plan: Plan): string {
       : [...writers, ...dishonest].join(", "),
     ...(plan.isRelaying ? ["messages are relayed"] : []),
     ...(plan.hasMaliciousPublisher ? ["a malicious publisher"] : []),
+    ...(plan.stress === undefined ? [] : describeStress(plan.stress)),
     plan.faultKinds.size === 0 ? "no injected faults" : [...plan.faultKinds].join(", "),
   ].join("; ");
 }

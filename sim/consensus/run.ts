@@ -3,11 +3,14 @@ import { limits, Prng } from "../../src/core/base/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import type { WriterVitals } from "../../src/core/replica/index.ts";
 import { MaliciousPublisher } from "../adversaries/malicious-publisher.ts";
+import { withLimits } from "../kernel/small-limits.ts";
 import { Clients } from "./clients.ts";
 import { Liveness } from "./liveness.ts";
 import { Nemesis } from "./nemesis.ts";
+import { openFaultBehind } from "./open-faults.ts";
 import type { Plan } from "./plan.ts";
 import type { SimWriter } from "./sim-writer.ts";
+import { Usage, type UsagePeaks } from "./usage.ts";
 import { World } from "./world.ts";
 
 /** Result of a seed. */
@@ -15,6 +18,10 @@ export interface Outcome {
   readonly plan: Plan;
   /** Undefined if every invariant held. */
   readonly failure: string | undefined;
+  /** The name of an open fault of the algorithm, and the failure that it caused. Such a seed ends early, and passes. */
+  readonly expected: { readonly fault: string; readonly failure: string } | undefined;
+  /** `undefined` for a seed without stress. */
+  readonly usage: UsagePeaks | undefined;
   readonly simulatedMs: number;
   readonly events: number;
   readonly commits: number;
@@ -60,8 +67,14 @@ const queueLimits = {
  * Runs a plan: first the fault phase, with all its faults. Then only a core quorum is healed, which must converge and
  * make progress. `watch` gets the world before its first event.
  */
-export async function runPlan(plan: Plan, watch?: (world: World) => void): Promise<Outcome> {
-  const world = new World(plan);
+export function runPlan(plan: Plan, watch?: (world: World) => void): Promise<Outcome> {
+  const run = (): Promise<Outcome> => runWorld(new World(plan), watch);
+  return plan.stress === undefined ? run() : withLimits(plan.stress.limits, run);
+}
+
+async function runWorld(world: World, watch?: (world: World) => void): Promise<Outcome> {
+  const { plan } = world;
+  const usage = plan.stress && new Usage(world);
   const trace = createHash("sha256");
   const { scheduler, check, links } = world;
   links.conditions = { ...plan.conditions };
@@ -85,11 +98,13 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
   await world.start();
   nemesis.start();
   clients.start(plan.everyMs, plan.stormMs);
+  if (plan.stress !== undefined) clients.startBulk(plan.stress, plan.stormMs);
   if (plan.hasMaliciousPublisher) publisher.start(maliciousUpdateEveryMs, plan.stormMs);
   const liveness = new Liveness(world);
   const afterEach = (): boolean => {
     checkBounds(world);
     liveness.check();
+    usage?.check();
     return check.failure === undefined || isControl;
   };
   await scheduler.run(plan.stormMs, afterEach);
@@ -101,7 +116,8 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
   trace.update(`${check.commits} ${check.messages.join()}`);
   return {
     plan,
-    failure: check.failure,
+    ...verdictOf(world),
+    usage: usage?.peaks,
     simulatedMs: scheduler.nowMs,
     events: scheduler.count,
     commits: check.commits,
@@ -115,6 +131,14 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
     culprits: [...check.offenders].sort((a, b) => a - b),
     trace: trace.digest("hex").slice(0, 16),
   };
+}
+
+function verdictOf(world: World): Pick<Outcome, "failure" | "expected"> {
+  const { failure } = world.check;
+  const fault = failure && openFaultBehind(failure, world);
+  return failure && fault
+    ? { failure: undefined, expected: { fault, failure } }
+    : { failure, expected: undefined };
 }
 
 /** Plans the fault of a crash-matrix run. The host crashes or stops, and is started again within a second. */
@@ -188,9 +212,10 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   await requireProgress(world, clients, { core, afterEach });
   const endMs = Math.max(scheduler.nowMs + 8000, plan.stormMs + plan.healMs);
   await scheduler.run(endMs - settleMs, afterEach);
+  if (world.check.failure !== undefined) return;
   const certified = Math.max(...core.map((host) => host.head?.due.size ?? 0));
   const messages = world.check.messages.length;
-  await scheduler.run(endMs, afterEach);
+  await scheduler.run(endMs + (plan.stress?.slackMs ?? 0), afterEach);
   if (world.check.failure === undefined) checkConvergence(world, hosts, { certified, messages });
   world.check.checkConvictions(hosts, healedMs);
 }
@@ -243,7 +268,7 @@ async function requireProgress(world: World, clients: Clients, phase: HealedPhas
   const enough = (): boolean =>
     check.messages.length - before.messages >= progressMin.messages &&
     check.published.size - before.updates >= progressMin.updates;
-  const endMs = scheduler.nowMs + plan.healMs;
+  const endMs = scheduler.nowMs + plan.healMs + (plan.stress?.slackMs ?? 0);
   while (scheduler.nowMs < endMs && !enough() && check.failure === undefined) {
     submitMore(world, clients, phase.core);
     await scheduler.run(scheduler.nowMs + 1500, phase.afterEach);

@@ -38,16 +38,26 @@ function invariantOf(failure: string): string | undefined {
 
 /** Returns the command that repeats a seed. */
 export function commandOf(plan: Pick<Plan, "seed">, options: PlanOptions): string {
-  const parts = [`smalti simulate --seed ${plan.seed}`];
-  if (options.epochs === true) parts.push("--epochs");
-  if (options.registers === true) parts.push("--registers");
-  if (options.consensus !== undefined) parts.push(`--consensus ${options.consensus}`);
-  if (options.protocol !== undefined) parts.push(`--protocol ${options.protocol}`);
-  if (options.n !== undefined) parts.push(`--writers ${options.n}`);
-  if (options.adversary !== undefined) parts.push(`--adversary ${options.adversary}`);
-  if (options.stormMs !== undefined) parts.push(`--storm ${options.stormMs / 1000}`);
-  if (options.cheats !== undefined) parts.push(`--cheats ${options.cheats}`);
-  if (options.readers !== undefined) parts.push(`--readers ${options.readers}`);
+  const { epochs, registers, stress, consensus, protocol, n, adversary, stormMs, cheats, readers } =
+    options;
+  const storm = stormMs === undefined ? undefined : stormMs / 1000;
+  const flags = {
+    epochs,
+    registers,
+    stress,
+    consensus,
+    protocol,
+    writers: n,
+    adversary,
+    storm,
+    cheats,
+    readers,
+  };
+  const given = Object.entries(flags).filter(([, value]) => value !== undefined);
+  const parts = [
+    `smalti simulate --seed ${plan.seed}`,
+    ...given.map(([name, value]) => (value === true ? `--${name}` : `--${name} ${value}`)),
+  ];
   const { fault } = options;
   if (fault !== undefined) parts.push(`--fault ${fault.what}@${fault.host}:${fault.step}`);
   const off: readonly FaultKind[] = options.off ?? [];

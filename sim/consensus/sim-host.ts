@@ -6,8 +6,8 @@ import {
   openHostStore,
 } from "../../src/app/host/store/index.ts";
 import { type Digest, Prng, runToEnd } from "../../src/core/base/index.ts";
-import { encode, fields, optional, read, type Shape, text } from "../../src/core/codec/index.ts";
-import type { AcceptedBatch, BatchRange, Protocol } from "../../src/core/consensus/index.ts";
+import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
+import type { Verifier } from "../../src/core/crypto/index.ts";
 import {
   blobsOf,
   DirectoryStore,
@@ -24,26 +24,12 @@ import {
 import type { OpinionView } from "../../src/core/replica/index.ts";
 import { SimBlobStore } from "../kernel/blob-store.ts";
 import { type DiskPlan, SimDisk } from "../kernel/disk.ts";
+import type { HttpServer } from "../kernel/http.ts";
 import { SimStateStore } from "../kernel/stores.ts";
+import { type SimEpoch, SimSync } from "../sync/sim-sync.ts";
 import type { ProvenOffence, WorldContext } from "./world-context.ts";
 
 export const home = "/data";
-
-/** A host's HTTP response to a follower: certified commits, and a signed checkpoint if it has a newer one. */
-export interface SimFollowResponse {
-  readonly range: BatchRange;
-  readonly note: string | undefined;
-}
-
-const followResponseShape =
-  ({ rangeShape }: Pick<Protocol, "rangeShape">): Shape<SimFollowResponse> =>
-  (value, what) => {
-    const [range, note] = fields(2)(value, what);
-    return {
-      range: rangeShape(range, `${what}.range`),
-      note: optional(text(1 << 16))(note, `${what}.note`) ?? undefined,
-    };
-  };
 
 /** Common part of simulated writers and readers: a disk, the stores on it, and restarts. */
 export abstract class SimHost {
@@ -78,6 +64,17 @@ export abstract class SimHost {
   /** Error of its clock, milliseconds, and the growth of that error per millisecond. */
   skewMs = 0;
   drift = 0;
+  /** Alters its responses to hosts that catch up. Adversaries replace it. */
+  wrapServer: (honest: HttpServer) => HttpServer = (honest) => honest;
+  #sync: SimSync | undefined;
+  /** Signatures that it has checked. */
+  signatureChecks = 0;
+  protected readonly verifier: Verifier = {
+    verify: (...args) => {
+      this.signatureChecks++;
+      return this.world.signatures.verifier.verify(...args);
+    },
+  };
 
   constructor(world: WorldContext, id: string, isHonest: boolean) {
     this.world = world;
@@ -183,12 +180,41 @@ export abstract class SimHost {
     return opened;
   }
 
+  /** Starts to catch up, and to serve the hosts that do. */
+  protected startSync(epoch: Pick<SimEpoch, "store" | "machine" | "push" | "isWriter">): void {
+    const { world, id, incarnation } = this;
+    this.#sync = new SimSync({
+      id,
+      nodeKey: world.signatures.signer(`${id.replace("'", "")} node`).publicKey,
+      http: world.http,
+      clock: this.clock,
+      verifier: this.verifier,
+      seed: this.random.next(),
+      head: () => this.head,
+      wrapServer: this.wrapServer,
+      whenAwake: () => new Promise((resolve) => this.whenAwake(resolve)),
+      ignoresHints: world.plan.stress?.ignoresHints === true,
+      onContact: (contact) => {
+        if (contact.kind === "invalid") world.sometimes(`a source refused: ${contact.fault.code}`);
+      },
+      onUnreadable: (error) => this.onUnreadable(error),
+      fatal: (error) => incarnation === this.incarnation && this.fatal(error),
+    });
+    this.#sync.enter({
+      ...epoch,
+      network: world.network,
+      neighbours: () => world.neighboursOf(this),
+    });
+  }
+
   /** Ends the process by a kill or a power cut. A power cut also loses data that was not synced. */
   crash(cause: "kill" | "power"): void {
     if (this.isUp) {
       this.isUp = false;
       this.world.note("down", this.id, cause);
       this.incarnation++;
+      this.#sync?.stop();
+      this.#sync = undefined;
       this.stopRunning();
     }
     this.isPaused = false;
@@ -213,44 +239,47 @@ export abstract class SimHost {
     changes: (digest: Digest): EncodedChanges | undefined => this.#changes.get(digest),
   };
 
-  /** Performs an effect that writers and readers share. Returns false for any other. */
-  protected performShared(effect: DelegatedEffect): boolean {
+  /** Performs an effect that writers and readers share. */
+  protected performShared(effect: DelegatedEffect): void {
+    this.#performShared(effect);
+    this.#sync?.onEffect(effect);
+  }
+
+  #performShared(effect: DelegatedEffect): void {
     const { check } = this.world;
     switch (effect.type) {
       case "accepted":
         check.accepted(this, effect.batch);
         this.world.note("commit", this.id, `commit ${effect.batch.index}`);
         this.#accepted.set(effect.batch.index, effect.batch);
-        return true;
+        return;
       case "executed": {
         const batch = this.#accepted.get(effect.commit);
         this.#accepted.delete(effect.commit);
         if (batch !== undefined) check.executed(this, batch, effect);
-        return true;
+        return;
       }
       case "certified":
         check.certified(this, effect.due, effect.note);
         this.head = effect;
         new Archive(this.state).storeCheckpoint(effect.due.size, effect.note);
-        return true;
+        return;
       case "certificate":
         check.certificate(this, effect.certificate);
         this.store?.batches.addCertificate(effect.certificate);
-        return true;
+        return;
       case "evidence":
         this.world.check.found(this, effect.verdict);
         this.#noteEvidence(effect.verdict);
-        return true;
+        return;
       case "opinion":
         this.#onOpinion(effect.view);
-        return true;
-      case "state":
-        return true;
+        return;
       case "dropped":
         this.world.reportDropped(this, effect.code);
-        return true;
+        return;
       default:
-        return false;
+        return;
     }
   }
 
@@ -349,20 +378,6 @@ export abstract class SimHost {
       if (leaf.kind === "file") yield { path, digest: leaf.digest };
   }
 
-  /** Encodes the response to a follower that has the commits up to `after` and a checkpoint of `size`. */
-  async serveFollower(after: number, size: number): Promise<Uint8Array | undefined> {
-    const { incarnation, store } = this;
-    if (store === undefined || !this.isUp || this.isPaused) return undefined;
-    try {
-      const range = await store.batches.range(after);
-      if (incarnation !== this.incarnation) return undefined;
-      const note = (this.head?.due.size ?? 0) > size ? (this.head?.note ?? null) : null;
-      return encode([this.world.network.consensus.rangeValue(range), note]);
-    } catch (error) {
-      return this.onUnreadable(error);
-    }
-  }
-
   /**
    * Handles a record that cannot be read. The host does not serve it and continues, since other hosts have it. Without
    * a disk fault this fails the run.
@@ -383,10 +398,5 @@ export abstract class SimHost {
       .batches(range.after, range.until)
       .catch((error) => this.onUnreadable(error));
     return incarnation === this.incarnation ? (batches ?? []) : undefined;
-  }
-
-  protected decodeFollowResponse(bytes: Uint8Array): SimFollowResponse | undefined {
-    const response = read(bytes, followResponseShape(this.world.network.consensus), "answer");
-    return response.ok ? response.value : undefined;
   }
 }

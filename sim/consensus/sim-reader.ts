@@ -7,14 +7,10 @@ import {
 import { failOnSkip } from "../kernel/no-skips.ts";
 import { SimHost } from "./sim-host.ts";
 
-const pollMs = 500;
-
-/** A reader: polls random hosts, verifies and executes the commits that they return, and compares the roots. */
+/** A reader: follows other hosts, verifies and executes their commits, and compares the roots. */
 export class SimReader extends SimHost {
   #host: FollowerHost | undefined;
   #loop: HostLoop<FollowerInput, FollowerEffect> | undefined;
-  /** Called once the host has processed the current response. */
-  #onProcessed: () => void = () => undefined;
 
   get machine(): FollowerHost | undefined {
     return this.#host;
@@ -25,7 +21,7 @@ export class SimReader extends SimHost {
   }
 
   protected async start(incarnation: number): Promise<void> {
-    const { network, signatures } = this.world;
+    const { network } = this.world;
     const { store } = await this.open();
     const recovery = await store.recover(network, {
       isGuardIntact: true,
@@ -36,7 +32,7 @@ export class SimReader extends SimHost {
     this.store = store;
     this.#host = new FollowerHost({
       network,
-      verifier: signatures.verifier,
+      verifier: this.verifier,
       view: this.view,
       recovery,
     });
@@ -52,7 +48,8 @@ export class SimReader extends SimHost {
       },
     });
     this.#loop.push({ type: "start" });
-    this.#pollLater(incarnation);
+    const push = (input: FollowerInput): void => this.#loop?.push(input);
+    this.startSync({ store, machine: this.#host, push, isWriter: false });
   }
 
   protected override stopRunning(): void {
@@ -60,7 +57,6 @@ export class SimReader extends SimHost {
     this.#loop = undefined;
     this.#host = undefined;
     this.store = undefined;
-    this.#onProcessed();
   }
 
   #perform(effect: DelegatedEffect<FollowerEffect>, incarnation: number): void {
@@ -77,10 +73,6 @@ export class SimReader extends SimHost {
           if (batches !== undefined && incarnation === this.incarnation)
             this.#loop?.push({ type: "batches", batches });
         });
-      case "commits-processed":
-        if (effect.fault !== undefined)
-          this.world.sometimes(`a source refused: ${effect.fault.code}`);
-        return this.#onProcessed();
       case "mirror":
         failOnSkip(effect.event);
         if (effect.event.type === "finished") this.reportFinished(effect.event);
@@ -90,27 +82,5 @@ export class SimReader extends SimHost {
       default:
         this.performShared(effect);
     }
-  }
-
-  /** Schedules the next poll: at once after new commits, since there may be more. */
-  #pollLater(incarnation: number, hadCommits = false): void {
-    this.later(hadCommits ? 0 : pollMs, () => {
-      const before = this.lastIndex;
-      void this.#poll(incarnation).then(() => {
-        if (incarnation === this.incarnation) this.#pollLater(incarnation, this.lastIndex > before);
-      });
-    });
-  }
-
-  async #poll(incarnation: number): Promise<void> {
-    const bytes = await this.world.fetchCommits(this, this.lastIndex, this.head?.due.size ?? 0);
-    const host = this.#host;
-    if (bytes === undefined || incarnation !== this.incarnation || host === undefined) return;
-    const response = this.decodeFollowResponse(bytes);
-    if (response === undefined) return this.world.sometimes("an unreadable answer refused");
-    await new Promise<void>((done) => {
-      this.#onProcessed = done;
-      this.#loop?.push({ type: "commits", source: "a neighbour", ...response });
-    });
   }
 }

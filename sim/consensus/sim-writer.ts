@@ -1,5 +1,6 @@
 import { type DelegatedEffect, HostLoop } from "../../src/app/host/loop/index.ts";
 import type { LogRequest } from "../../src/app/host/store/index.ts";
+import { PeerRequestQueue } from "../../src/app/host/sync/index.ts";
 import { type Author, type Digest, type LinkId, limits } from "../../src/core/base/index.ts";
 import { type Segment, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
@@ -34,10 +35,13 @@ export class SimWriter extends SimHost {
   readonly #signers: { readonly block: Signer; readonly cosign: Signer };
   #host: WriterHost | undefined;
   #loop: HostLoop | undefined;
+  #responders: Readonly<Record<LogRequest["type"], PeerRequestQueue>> | undefined;
   #nextTicket = 1;
   readonly #votedHeld = new Set<Digest>();
   /** Applied to every outgoing frame. Adversaries replace it. */
   outgoing: Outgoing = (frame) => [{ frame }];
+  /** Applied to every input from its links. Measurements replace it. */
+  incoming: (input: HostInput) => HostInput = (input) => input;
   /** A scripted Byzantine writer that runs instead of the host. */
   scripted: { onInput(input: HostInput): void } | undefined;
   /** A second copy of this identity behind the same links. It receives everything that this one receives. */
@@ -92,7 +96,7 @@ export class SimWriter extends SimHost {
       blockSigner: this.#signers.block,
       cosignSigner: this.#signers.cosign,
       hostSigner: this.world.signatures.signer(`w${this.author} node`),
-      verifier: this.world.signatures.verifier,
+      verifier: this.verifier,
       view: this.view,
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
       detector: this.detector,
@@ -118,6 +122,8 @@ export class SimWriter extends SimHost {
       },
     });
     this.#attach(incarnation);
+    this.#responders = { "serve-records": this.#responder(), "serve-range": this.#responder() };
+    this.startSync({ store, machine: host, push: (input) => this.#push(input), isWriter: true });
     // Input from peers and clients may come first.
     this.later(10 * this.random.below(4), () => this.#push({ type: "start" }));
     for (const { id, heldBy } of host.state.pending.values())
@@ -160,7 +166,7 @@ export class SimWriter extends SimHost {
   #receive(input: HostInput, isFromTwin = false): void {
     const { twin, scripted } = this;
     if (scripted !== undefined) return scripted.onInput(input);
-    if (twin === undefined) return this.#push(input);
+    if (twin === undefined) return this.#push(this.incoming(input));
     if (input.type === "message" && this.world.isPartitioned) {
       const isTwinSide = this.world.twinSide.has(input.peer) || isFromTwin;
       return (isTwinSide ? twin : this).#push(input);
@@ -186,7 +192,7 @@ export class SimWriter extends SimHost {
         return;
       case "serve-records":
       case "serve-range":
-        return void this.#serve(effect);
+        return void this.#responders?.[effect.type].enqueue(effect);
       case "batches-needed":
         return void this.readBack(effect).then((batches) => {
           if (batches !== undefined) this.#push({ type: "batches", batches });
@@ -217,15 +223,27 @@ export class SimWriter extends SimHost {
       });
   }
 
-  async #serve(effect: LogRequest): Promise<void> {
-    const { store, incarnation } = this;
-    if (store === undefined) return;
-    try {
-      const frame = await store.answer(effect, (name) => this.#host?.recent(name));
-      if (incarnation === this.incarnation) this.transmit(effect.link, frame);
-    } catch (error) {
-      this.onUnreadable(error);
-    }
+  #responder(): PeerRequestQueue {
+    const { scheduler } = this.world;
+    const { incarnation } = this;
+    return new PeerRequestQueue(
+      (request) => (incarnation === this.incarnation ? this.#serve(request) : Promise.resolve(0)),
+      () => scheduler.nowMs,
+    );
+  }
+
+  /** Returns how long a large response waited for the link, as a real writer does. */
+  async #serve(request: LogRequest): Promise<number> {
+    const { store, incarnation, world } = this;
+    const frame = await store
+      ?.answer(request, (name) => this.#host?.recent(name))
+      .catch((error: unknown) => this.onUnreadable(error));
+    if (frame === undefined || incarnation !== this.incarnation) return 0;
+    this.transmit(request.link, frame);
+    const sentMs = world.scheduler.nowMs;
+    if (frame.length >= limits.payloadBytesMax / 2)
+      await world.links.whenSent(this.id, request.link.peer);
+    return world.scheduler.nowMs - sentMs;
   }
 
   #onMirror(event: Extract<DelegatedEffect, { type: "mirror" }>["event"]): void {

@@ -6,6 +6,7 @@ import type { Signer } from "../../src/core/crypto/index.ts";
 import type { Appended, DueRecord, MirrorEvent } from "../../src/core/mirror/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import type { Signatures } from "../kernel/crypto.ts";
+import type { SimHttp } from "../kernel/http.ts";
 import type { SimNetwork } from "../kernel/network.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
 import type { Outgoing } from "./outgoing.ts";
@@ -68,6 +69,7 @@ export interface WorldContext {
   readonly signatures: Signatures;
   readonly network: Network;
   readonly links: SimNetwork;
+  readonly http: SimHttp;
   readonly check: HostObserver;
   readonly writers: readonly WriterInfo[];
   /** POSIX time at which the world begins, milliseconds. */
@@ -103,5 +105,8 @@ export interface WorldContext {
   reportDropped(host: HostInfo, code: string): void;
   syncMs(random: Prng): number;
   fetchContent(requester: HostInfo, digest: Digest): Promise<Uint8Array | undefined>;
-  fetchCommits(requester: HostInfo, after: number, size: number): Promise<Uint8Array | undefined>;
+  /** What adversaries see of a host: its round, its last commit, and the size of its log. */
+  positionsOf(id: string): readonly number[];
+  /** URLs of the readers that a host knows through gossip. */
+  neighboursOf(host: HostInfo): readonly string[];
 }

@@ -12,13 +12,16 @@ import type { MirrorEvent } from "../../src/core/mirror/index.ts";
 import { collector, pbft } from "../../src/core/pbft/index.ts";
 import { adversaries } from "../adversaries/adversaries.ts";
 import { lies } from "../adversaries/lies.ts";
+import { lyingSource } from "../adversaries/lying-source.ts";
 import { createSignatures, type Signatures } from "../kernel/crypto.ts";
+import { SimHttp } from "../kernel/http.ts";
 import { SimNetwork } from "../kernel/network.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { InvariantChecker } from "./invariant-checker.ts";
 import { maliciousPublisherRights, type Plan } from "./plan.ts";
 import { SimReader } from "./sim-reader.ts";
 import { SimWriter } from "./sim-writer.ts";
+import type { Stress } from "./stress.ts";
 import type { HostInfo, SimEvent, WorldContext, WriterInfo } from "./world-context.ts";
 
 const treeNames = ["alpha", "beta"];
@@ -31,6 +34,7 @@ export class World implements WorldContext {
   readonly signatures: Signatures;
   readonly network: Network;
   readonly links: SimNetwork;
+  readonly http: SimHttp;
   readonly check: InvariantChecker;
   readonly writers: SimWriter[] = [];
   readonly twins: SimWriter[] = [];
@@ -63,6 +67,8 @@ export class World implements WorldContext {
     this.signatures = createSignatures(plan.isRealCrypto);
     this.network = this.#makeNetwork();
     this.links = new SimNetwork(this.scheduler, new Prng(this.random.next()));
+    const { scheduler, links } = this;
+    this.http = new SimHttp({ scheduler, lines: links.lines, paths: links });
     this.check = new InvariantChecker(this);
     for (let i = 0; i < plan.n; i++)
       this.writers.push(this.#makeWriter(`w${i}`, i, !plan.corrupt.has(i)));
@@ -76,6 +82,26 @@ export class World implements WorldContext {
           throw new Error(`no adversary ${name}`);
         adversary.corrupt(writer, this);
       }
+    if (plan.stress !== undefined) this.#applyStress(plan.stress);
+  }
+
+  /** Slows the lines down. All dishonest hosts also lie to those that catch up. */
+  #applyStress({ lines }: Stress): void {
+    for (const [id, rates] of lines) this.links.lines.setRates(id, rates);
+    for (const host of this.hosts.filter(({ isHonest }) => !isHonest)) {
+      this.signatures.compromise(host.id);
+      host.wrapServer = lyingSource({
+        random: new Prng(this.random.next()),
+        positionsOf: (id) => this.positionsOf(id),
+        onLie: (tactic) => this.countMisbehaviour(`source ${tactic}`),
+      });
+    }
+  }
+
+  positionsOf(id: string): readonly number[] {
+    const round = this.writers.find((writer) => writer.id === id)?.machine?.vitals.round ?? 0;
+    const state = this.hosts.find((host) => host.id === id)?.machine?.state;
+    return [round, state?.commit.index ?? 0, state?.log.size ?? 0];
   }
 
   #makeNetwork(): Network {
@@ -289,21 +315,8 @@ export class World implements WorldContext {
       : this.#falsify(source.id, requester, bytes);
   }
 
-  /** Fetches certified commits from a random host that is up. */
-  async fetchCommits(
-    requester: HostInfo,
-    after: number,
-    size: number,
-  ): Promise<Uint8Array | undefined> {
-    const sources = this.hosts.filter((host) => host.isUp && host.id !== requester.id);
-    const source = sources[this.random.below(Math.max(1, sources.length))];
-    await this.scheduler.sleep(this.links.delayMs());
-    if (source === undefined || this.links.isCut(source.id, requester.id)) return undefined;
-    const bytes = await source.serveFollower(after, size);
-    await this.scheduler.sleep(this.links.delayMs());
-    return bytes === undefined || source.isHonest
-      ? bytes
-      : this.#falsify(source.id, requester, bytes);
+  neighboursOf({ id }: HostInfo): readonly string[] {
+    return this.readers.filter((reader) => reader.id !== id).map((reader) => `http://${reader.id}`);
   }
 
   #falsify(id: string, requester: HostInfo, response: Uint8Array): Uint8Array {

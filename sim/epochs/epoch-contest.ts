@@ -15,7 +15,8 @@ const stopMs = 60_000;
 export async function refoundLiveCommittee(world: EpochWorld): Promise<boolean> {
   const { network } = world.newest;
   // The others must make progress, which a Byzantine writer does not help with. So that writer, if any, is cut off.
-  const byzantine = world.replayer?.host.name;
+  const byzantine =
+    world.hosts.find(({ fate }) => fate !== undefined)?.name ?? world.replayer?.host.name;
   const names = network.writers.map(({ name }) => name);
   const [isolated, ...members] = names
     .toSorted((a, b) => Number(b === byzantine) - Number(a === byzantine))
@@ -28,7 +29,6 @@ export async function refoundLiveCommittee(world: EpochWorld): Promise<boolean> 
   const refounded = [isolated, ...joining];
   const others = world.hosts.filter((host) => !refounded.includes(host));
   for (const member of refounded) for (const other of others) world.cut(member, other);
-  for (const host of joining) void host.boot();
   // The others continue without it.
   await world.run(4000);
   refound(world, [isolated], { joining, isLost: false });

@@ -1,3 +1,4 @@
+import { hopPusher, SnapshotService } from "../../src/app/host/committee/index.ts";
 import { type DelegatedEffect, HostLoop, type LoopClock } from "../../src/app/host/loop/index.ts";
 import {
   Archive,
@@ -14,11 +15,12 @@ import {
   reopenHostStore,
   resolveEpochPosition,
   rewind,
-  scheduleInstall,
   storeContest,
   unfinishedTransfer,
 } from "../../src/app/host/store/index.ts";
-import { defined } from "../../src/core/base/index.ts";
+import { Supervisor } from "../../src/app/shared/async/index.ts";
+import { defined, ok, type Result } from "../../src/core/base/index.ts";
+import { encode } from "../../src/core/codec/index.ts";
 import type { Member, Network } from "../../src/core/committee/index.ts";
 import { type AcceptedBatch, type Submission, segmentOf } from "../../src/core/consensus/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
@@ -33,15 +35,18 @@ import {
 import { createGuard } from "../../src/io/files/index.ts";
 import { SimBlobStore } from "../kernel/blob-store.ts";
 import { SimDisk } from "../kernel/disk.ts";
+import type { HttpServer } from "../kernel/http.ts";
 import { failOnSkip } from "../kernel/no-skips.ts";
 import { SimStateStore } from "../kernel/stores.ts";
+import { SimSync, silentLog } from "../sync/sim-sync.ts";
 import { EpochServices } from "./epoch-services.ts";
-import { copySnapshot, respondToFollower, snapshotFor, storeHops } from "./epoch-transfer.ts";
 import { type EpochNode, type EpochWorldContext, memberOf } from "./epoch-world-context.ts";
 
 const home = "/data";
+/** A follower that is more batches behind an epoch than this wants its snapshot at once. */
+const replayMax = 30;
 
-/** A host that runs through several epochs: the unmodified state machines, loop and store, on a disk that can fail. */
+/** A host that runs through several epochs: the unmodified state machines, loop, store and catching up, on a disk that can fail. */
 export class EpochHost implements EpochNode {
   readonly name: string;
   readonly world: EpochWorldContext;
@@ -62,6 +67,18 @@ export class EpochHost implements EpochNode {
   isUp = false;
   isDestroyed = false;
   keepsOldKeys = false;
+  /** Set if the host is faulty forever. */
+  fate: string | undefined;
+  /** Returns what it sends instead of a frame; `undefined` to send nothing. Adversaries replace it. */
+  outgoing: (frame: Uint8Array, to: EpochHost) => Uint8Array | undefined = (frame) => frame;
+  /** `[retain] history` and `[sync] from`. */
+  history: "all" | "epoch" = "all";
+  configured: readonly string[] = [];
+  #wrapServer: (honest: HttpServer) => HttpServer = (honest) => honest;
+  #sync: SimSync | undefined;
+  #supervisor: Supervisor | undefined;
+  /** Counts its processes. Unlike `incarnation`, it stays when the host opens another epoch. */
+  #process = 0;
   #isReopening = false;
   /**
    * Accepted batches by index. They count only once they are executed: those beyond the end of an epoch are void.
@@ -98,9 +115,13 @@ export class EpochHost implements EpochNode {
   async boot(): Promise<void> {
     if (this.isUp || this.isDestroyed) return;
     this.isUp = true;
+    if (this.incarnation === 0 && this.configured.length === 0)
+      this.configured = this.world.addressesForJoining(this);
+    this.#startProcess();
+    const process = this.#process;
     await this.disk.mkdir(home);
     if (this.incarnation === 0) await createGuard(`${home}/guard`, this.disk);
-    await this.#begin(undefined, []);
+    if (process === this.#process) await this.#begin(undefined, []);
   }
 
   crash(cause: "kill" | "power"): void {
@@ -108,7 +129,9 @@ export class EpochHost implements EpochNode {
     this.isUp = false;
     this.world.voidSubmissions(this);
     this.#isReopening = false;
-    this.#stopRunning();
+    this.#process++;
+    this.#sync?.stop();
+    void this.#stopRunning();
     if (cause === "kill") return this.disk.kill();
     this.disk.powerCut(this.world.random);
     this.state.powerCut(this.world.random);
@@ -120,7 +143,8 @@ export class EpochHost implements EpochNode {
     this.isDestroyed = true;
   }
 
-  #stopRunning(): void {
+  /** Resolves once no service uses the store any more. */
+  async #stopRunning(): Promise<void> {
     this.incarnation++;
     this.store = undefined;
     this.#unexecuted.clear();
@@ -131,6 +155,7 @@ export class EpochHost implements EpochNode {
     this.world.disconnect(this);
     this.writer = undefined;
     this.follower = undefined;
+    await Promise.all([this.#sync?.leave(), this.#supervisor?.stop()]);
   }
 
   async #begin(previous: HostStore | undefined, carriedOver: readonly Submission[]): Promise<void> {
@@ -160,11 +185,9 @@ export class EpochHost implements EpochNode {
       this.stage = stage;
       this.head = new Archive(store.state).certified();
       this.#services.begin();
-      // A host that left the committee no longer orders anything, so its clients' pending requests fail.
-      if (self !== undefined) return this.#runWriter(recovery, carriedOver);
-      world.voidSubmissions(this);
-      if (network === stage.newest) this.#services.eraseOld();
-      this.#runFollower(recovery);
+      if (self === undefined) this.#runFollower(recovery);
+      else this.#runWriter(recovery, carriedOver);
+      this.#startServices();
     } catch (error) {
       if (incarnation === this.incarnation && this.isUp) world.failed.push(error);
     }
@@ -207,18 +230,6 @@ export class EpochHost implements EpochNode {
     if (snapshot !== undefined) await installSnapshot(store, { snapshot, newest });
     else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage: position };
     return this.#open(store);
-  }
-
-  /** Installs another host's snapshot, if this host is far behind it. */
-  async #installSnapshotFrom(other: EpochHost): Promise<boolean> {
-    const { incarnation, store } = this;
-    const snapshot = snapshotFor(other, this);
-    if (store === undefined || other.store === undefined || snapshot === undefined) return false;
-    const isComplete = await copySnapshot(snapshot, other.store, store);
-    if (incarnation !== this.incarnation || !isComplete) return !isComplete;
-    await scheduleInstall(store, snapshot);
-    this.#reopen({ keepsSubmissions: false });
-    return true;
   }
 
   readonly #view = {
@@ -295,7 +306,12 @@ export class EpochHost implements EpochNode {
     this.push({ type: "submit", ticket: 0, segment: segmentOf(kind, [wire]) });
   }
 
-  #perform(effect: DelegatedEffect | DelegatedEffect<FollowerEffect>): void {
+  #perform(effect: DelegatedEffect): void {
+    this.#performOwn(effect);
+    this.#sync?.onEffect(effect);
+  }
+
+  #performOwn(effect: DelegatedEffect): void {
     const { world } = this;
     switch (effect.type) {
       case "send":
@@ -354,25 +370,27 @@ export class EpochHost implements EpochNode {
     if (this.writer !== undefined) this.#services.reconcile(state.membership);
   }
 
-  #reopen(options = { keepsSubmissions: true }): void {
+  #reopen(): void {
     if (this.#isReopening || !this.isUp) return;
     const { store, writer } = this;
     // The store is still opening.
-    if (store === undefined)
-      return void this.world.scheduler.after(10, () => this.#reopen(options));
+    if (store === undefined) return void this.world.scheduler.after(10, () => this.#reopen());
     this.#isReopening = true;
     const [writerLoop, followerLoop] = [this.#writerLoop, this.#followerLoop];
-    this.#stopRunning();
+    // A host that leaves before the end of its epoch cannot tell which of its submissions were ordered.
+    const sawEnd = writer?.state.membership.next !== undefined;
+    if (!sawEnd) this.world.voidSubmissions(this);
+    const stopped = this.#stopRunning();
     const { incarnation } = this;
     void (async () => {
-      await (writerLoop ?? followerLoop)?.stop();
+      await Promise.all([stopped, (writerLoop ?? followerLoop)?.stop()]);
       if (incarnation !== this.incarnation || !this.isUp) return;
       const unprocessed = (writerLoop?.takeUnprocessed() ?? []).filter(
         (input) => input.type === "submit",
       );
-      const submissions = (
-        options.keepsSubmissions ? [...(writer?.outstanding ?? []), ...unprocessed] : []
-      ).filter(({ segment }) => segment.kind < messageKinds.freshKeys);
+      const submissions = (sawEnd ? [...(writer?.outstanding ?? []), ...unprocessed] : []).filter(
+        ({ segment }) => segment.kind < messageKinds.freshKeys,
+      );
       this.#isReopening = false;
       await this.#begin(store, submissions);
     })();
@@ -383,6 +401,9 @@ export class EpochHost implements EpochNode {
   #runFollower(recovery: HostRecovery): void {
     const { incarnation, network, world } = this;
     const until = this.stage?.until;
+    // A host that left the committee no longer orders anything, so its clients' pending requests fail.
+    world.voidSubmissions(this);
+    if (network === this.stage?.newest) this.#services.eraseOld();
     this.follower = new FollowerHost({
       network,
       recovery,
@@ -400,42 +421,98 @@ export class EpochHost implements EpochNode {
     this.#followerLoop.push({ type: "start" });
   }
 
-  /** Polls another host for new commits. A writer only wants to know whether there is a later epoch. */
-  async poll(other: EpochHost): Promise<void> {
-    const { incarnation, stage } = this;
-    if (stage === undefined || !this.isUp || readContest(this.state) !== undefined) return;
-    const { network, newest } = stage;
-    const commit = this.follower?.lastCommit.index ?? Number.MAX_SAFE_INTEGER;
-    const response = await respondToFollower(other, {
-      group: network.group,
-      epoch: network.epoch,
-      known: newest.epoch,
-      commit,
-    });
-    if (incarnation !== this.incarnation) return;
-    if (response.kind === "hops") return this.applyHops(response.hops);
-    if (this.follower !== undefined && (await this.#installSnapshotFrom(other))) return;
-    if (response.kind === "news") {
-      const { range, note } = response;
-      this.#followerLoop?.push({ type: "commits", source: other.name, range, note });
-    }
-    this.#services.announceReady();
-    this.#services.probeLostCommittee();
-  }
-
   contest(refounding: ContestedRefounding): void {
     if (!this.isUp || isContestDecided(this.state, refounding.document)) return;
     if (readContest(this.state) === undefined) storeContest(this.state, refounding);
     else if (this.writer === undefined) return;
-    this.#reopen({ keepsSubmissions: false });
+    this.#reopen();
   }
 
-  /** Stores epoch-change proofs (hops), and moves to the newest epoch that they prove. */
-  applyHops(hops: readonly Uint8Array[]): void {
-    const { newest } = defined(this.stage, "the host is running");
-    const isFurther = storeHops(this, hops).epoch > newest.epoch;
-    // The host leaves before the end of its epoch, so it cannot tell which of its submissions were ordered.
-    this.world.voidSubmissions(this);
-    if (isFurther) this.#reopen({ keepsSubmissions: false });
+  /** Takes a refounding of the current epoch. The administrators post it again and again, since a crash can lose it. */
+  async post(document: Uint8Array): Promise<void> {
+    const { epoch, world } = this;
+    while (this.epoch === epoch && !this.isDestroyed) {
+      void this.#sync?.hops?.take(encode([document]));
+      await world.scheduler.sleep(5000);
+    }
+  }
+
+  hint(): void {
+    this.#sync?.hint();
+  }
+
+  /** Makes the host a dishonest source from now on. */
+  lie(wrap: (honest: HttpServer) => HttpServer): void {
+    this.#wrapServer = wrap;
+  }
+
+  /** Starts the shipped services of the open epoch: snapshots, the push of hops, and catching up. */
+  #startServices(): void {
+    const { world, network, writer, history, incarnation } = this;
+    const [store, stage] = [defined(this.store, "an open store"), defined(this.stage, "an epoch")];
+    const sync = defined(this.#sync, "a running process");
+    const host = this;
+    const order = (kind: number, wire: Uint8Array): Result<void> =>
+      ok(writer?.vitals.isSigning === true ? this.submitControl(kind, wire) : undefined);
+    this.#supervisor = new Supervisor();
+    this.#supervisor.add(
+      new SnapshotService({
+        ...{ network, store, history, nodeKey: this.member.nodeKey, log: silentLog },
+        archive: new Archive(store.state, network),
+        heads: {
+          get newest() {
+            return host.head;
+          },
+        },
+        writer: writer && {
+          get state() {
+            return writer.state;
+          },
+          order,
+        },
+        hasEverything: () => true,
+        isFetching: () => sync.catchUp.transfer !== undefined,
+        clock: { ...sync.ports.clock, arrived: () => world.scheduler.sleep(1) },
+        onMissing: () => undefined,
+        fatal: (error) => void (incarnation === this.incarnation && world.failed.push(error)),
+      }),
+    );
+    const { self } = stage;
+    if (writer !== undefined && self !== undefined && !world.ignoresHints)
+      this.#supervisor.add(hopPusher({ network, self, writer, store, ports: sync.ports }));
+    void this.#supervisor.start();
+    sync.enter({
+      ...{ network, newest: stage.newest, store, isWriter: true, replayMax },
+      machine: defined(this.machine, "a running machine"),
+      push: (input) => (this.#writerLoop ?? this.#followerLoop)?.push(input),
+      configured: this.configured,
+      isHalted: readContest(store.state) !== undefined,
+      keepsHistory: history === "all",
+      advanceEpoch: () => world.later(this, 0, () => this.#reopen()),
+    });
+  }
+
+  #startProcess(): void {
+    const { world, name } = this;
+    const process = ++this.#process;
+    const isRunning = (): boolean => process === this.#process;
+    const fail = (error: unknown): void => void (isRunning() && world.failed.push(error));
+    this.#sync = new SimSync({
+      id: name,
+      nodeKey: this.member.nodeKey,
+      http: world.http,
+      clock: {
+        ...this.#clock,
+        after: (ms, run) => world.scheduler.after(ms, () => isRunning() && run()),
+      },
+      verifier: world.verifier,
+      seed: world.random.next(),
+      head: () => this.head,
+      wrapServer: (honest) => (request) => this.#wrapServer(honest)(request),
+      ignoresHints: world.ignoresHints,
+      // A read may overlap with dropping the history. The request fails, and the host goes on.
+      onUnreadable: (error) => void (this.history === "all" && fail(error)),
+      fatal: fail,
+    });
   }
 }

@@ -34,7 +34,8 @@ export class EpochLedger {
     if (!holds) this.#failed.push(new Error(message));
   }
 
-  executed(name: string, batch: AcceptedBatch): void {
+  /** Returns whether no host has executed the batch before. */
+  executed(name: string, batch: AcceptedBatch): boolean {
     const { index, digest } = batch;
     const texts = textsOf(batch);
     const known = this.#batches.get(index);
@@ -42,13 +43,14 @@ export class EpochLedger {
       known === undefined || (known.digest === digest && `${known.texts}` === `${texts}`),
       `${name} executed a different batch ${index} than the others`,
     );
-    if (known !== undefined) return;
+    if (known !== undefined) return false;
     this.#batches.set(index, { digest, texts });
     for (const text of texts) {
       const before = this.#batchIndices.get(text);
       this.require(before === undefined, `${text} was ordered twice: ${before} and ${index}`);
       this.#batchIndices.set(text, index);
     }
+    return true;
   }
 
   /** One root for each size, in all epochs. */
@@ -105,7 +107,11 @@ function textsOf(batch: AcceptedBatch): string[] {
   return batch.payloads.flatMap(({ segments }) =>
     segments
       .filter(({ kind }) => kind === messageKinds.application)
-      .flatMap((segment) => [...messagesOf(segment)].map((bytes) => Buffer.from(bytes).toString())),
+      .flatMap((segment) =>
+        [...messagesOf(segment)].map((bytes) =>
+          Buffer.from(bytes.subarray(0, 16)).toString().trimEnd(),
+        ),
+      ),
   );
 }
 

@@ -75,5 +75,9 @@ export function refound(
   const { refounded } = defined(founded.value.parent, "it follows the lost epoch").at;
   if (isLost) world.discardAfter({ ...at, epoch });
   else world.branch(defined(refounded, "administrators founded it").document, at);
-  for (const host of survivors) if (host.epoch === epoch) host.applyHops([wire]);
+  for (const host of survivors) if (host.epoch === epoch) void host.post(wire);
+  for (const host of joining) {
+    host.configured = survivors.map(({ name }) => `http://${name}`);
+    void host.boot();
+  }
 }

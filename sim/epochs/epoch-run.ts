@@ -1,12 +1,15 @@
-import { Prng } from "../../src/core/base/index.ts";
+import { limits, Prng } from "../../src/core/base/index.ts";
 import { encodeReady, messageKinds } from "../../src/core/mirror/index.ts";
 import type { PlanOptions } from "../consensus/plan.ts";
 import { type ConsensusName, consensusNames, protocolForSeed } from "../consensus/plan.ts";
+import { drawLimits, withLimits } from "../kernel/small-limits.ts";
+import { fates, makeFaulty } from "./epoch-adversary.ts";
 import { refoundLiveCommittee } from "./epoch-contest.ts";
 import { forgeWithOldKeys } from "./epoch-forger.ts";
 import type { EpochHost } from "./epoch-host.ts";
 import { refound } from "./epoch-refound.ts";
 import { EpochReplayer } from "./epoch-replayer.ts";
+import { runAbsence, sendBulk } from "./epoch-return.ts";
 import { consensusFor, EpochWorld } from "./epoch-world.ts";
 
 /** The result of one seed. */
@@ -23,19 +26,27 @@ export interface EpochOutcome {
 
 /** Once all faults have ended, the network must converge within this time, virtual milliseconds. */
 const convergeMs = 90_000;
+/** Without hints, a follower may learn of a later epoch only once its lease is stale, milliseconds. */
+const staleMs = 150_000;
 
 /**
  * Runs one seed. Hosts join, leave and are replaced, keys are rotated, and epochs end in quick succession, while hosts
- * crash at any step of the epoch change and the network partitions. Then all faults end, and the network must converge.
+ * crash at any step of the epoch change and the network partitions. Up to f writers are dead or hostile forever. The
+ * other faults end, and the network must converge. At last, one host returns from an absence over slow lines.
  */
 export async function runEpochs(
   seed: number,
   { consensus, protocol }: PlanOptions = {},
 ): Promise<EpochOutcome> {
-  const run = new EpochRun(seed, consensus, protocol);
-  await run.runFaultPhase();
-  await run.runHealedPhase();
-  const { world, drawn } = run;
+  const overrides = drawLimits(new Prng(seed ^ 0x11a175));
+  const { world, drawn } = await withLimits(overrides, async () => {
+    const run = new EpochRun(seed, consensus, protocol);
+    if (Object.keys(overrides).length > 0) run.drawn.add("small limits");
+    await run.runFaultPhase();
+    await run.runHealedPhase();
+    if (run.world.failed.length === 0) await run.runAbsence();
+    return run;
+  });
   const [violation] = world.failed;
   return {
     epochs: world.epochs,
@@ -64,15 +75,20 @@ class EpochRun {
 
   /** `first` is the algorithm of the first epoch, by default drawn from the seed. */
   constructor(seed: number, first = consensusForSeed(seed), protocol = protocolForSeed(seed)) {
-    this.world = new EpochWorld(seed, { others: 7, consensus: first, protocol });
-    this.drawn.add(`begins with ${first}`);
     this.#random = new Prng(seed ^ 0xe90c);
+    const founders = this.#random.chance(0.15) ? 7 : 4;
+    this.world = new EpochWorld(seed, { founders, others: 7, consensus: first, protocol });
+    this.drawn.add(`begins with ${first}`);
+    this.world.ignoresHints = this.#random.chance(0.25);
+    if (this.world.ignoresHints) this.drawn.add("hints are ignored");
+    const dropping = [0, 0.5, 1][this.#random.below(3)] ?? 0;
+    for (const host of this.world.hosts) if (this.#random.chance(dropping)) host.history = "epoch";
+    if (dropping > 0) this.drawn.add("hosts drop their history");
   }
 
   async runFaultPhase(): Promise<void> {
     const { world } = this;
     await world.boot();
-    world.startPolling(150);
     this.#generateLoad();
     this.#corruptWriter();
     const boundaries = 3 + this.#random.below(4);
@@ -92,7 +108,12 @@ class EpochRun {
       await world.run(1000 + this.#random.below(14_000));
       this.#heal();
     }
-    const end = this.#random.below(6);
+    await this.#maybeRefound();
+  }
+
+  async #maybeRefound(): Promise<void> {
+    // A refounded committee may be too small for two faulty writers.
+    const end = this.#faulty.length > 1 ? 2 : this.#random.below(6);
     if (end < 2) await this.#loseCommittee();
     if (end > 3) await this.#refoundLiveCommittee();
   }
@@ -102,6 +123,10 @@ class EpochRun {
     const { world } = this;
     const writer = this.#pick(world.writers);
     if (writer === undefined) return;
+    const others = this.#random.shuffled(world.writers.filter((other) => other !== writer));
+    if (this.#random.chance(0.6))
+      for (const host of [writer, ...others].slice(0, world.genesis.faults.f))
+        this.#makeFaulty(host);
     const draw = this.#random.below(3);
     if (draw !== 0)
       this.#runScenario("a writer keeps the keys that it says it erased", () => {
@@ -111,6 +136,17 @@ class EpochRun {
       this.#runScenario("a writer says again what it said an epoch ago", () => {
         world.replayer = new EpochReplayer(writer);
       });
+  }
+
+  #makeFaulty(host: EpochHost): void {
+    const fate = fates[this.#random.below(fates.length)] ?? "dead";
+    this.drawn.add(`a writer is ${fate} forever`);
+    const onLie = (tactic: string): void => void this.drawn.add(`a source is ${tactic}`);
+    makeFaulty(this.world, host, { fate, onLie });
+  }
+
+  get #faulty(): readonly EpochHost[] {
+    return this.world.hosts.filter(({ fate }) => fate !== undefined);
   }
 
   async #refoundLiveCommittee(): Promise<void> {
@@ -130,14 +166,18 @@ class EpochRun {
     const destroyed = members.slice(0, network.faults.f + 1 + this.#random.below(2));
     // A planned crash may have hit the only host that would survive. Nobody could refound the network then.
     const isSurvivor = (host: EpochHost): boolean =>
-      host.isUp && host.epoch === network.epoch && !destroyed.includes(host);
+      host.isUp &&
+      host.epoch === network.epoch &&
+      host.fate === undefined &&
+      !destroyed.includes(host);
     if (!world.hosts.some(isSurvivor)) return;
     const fresh = world.hosts.filter((host) => host.incarnation === 0 && !host.isDestroyed);
     const joining = fresh.slice(0, destroyed.length);
     for (const host of destroyed) host.destroy();
     await world.run(this.#random.below(3000));
-    const survivors = world.hosts.filter(({ isUp, isDestroyed }) => isUp && !isDestroyed);
-    for (const host of joining) void host.boot();
+    const survivors = world.hosts.filter(
+      ({ store, isDestroyed }) => store !== undefined && !isDestroyed,
+    );
     refound(world, survivors, { joining });
     this.drawn.add("the committee is lost, and the network founded anew");
     if (this.#random.below(2) === 0) this.#injectFault();
@@ -162,7 +202,7 @@ class EpochRun {
   }
 
   /** Submits a random change for the next epoch. Returns the host that is to join, if there is one. */
-  #submitChange(): EpochHost | undefined {
+  #submitChange({ mayShrink } = { mayShrink: true }): EpochHost | undefined {
     const { world } = this;
     const { network } = world.newest;
     const members = network.writers.map(({ name }) => world.host(name));
@@ -182,12 +222,12 @@ class EpochRun {
       this.drawn.add("new keys only");
       return undefined;
     }
-    if (draw === 3 && members.length > 4) {
+    if (draw === 3 && mayShrink && members.length > Math.max(4, 3 * this.#faulty.length + 1)) {
       this.drawn.add("a writer leaves");
       world.change({ kind: "remove", nodeKey: leaver.member.nodeKey });
       return undefined;
     }
-    const isAnnouncedEarly = this.#random.below(4) === 0;
+    const isAnnouncedEarly = this.#isBusy && this.#random.below(4) === 0;
     if (isAnnouncedEarly)
       this.#runScenario("a learner says it is ready, and is not there", () =>
         this.#announceEarly(joiner),
@@ -280,35 +320,78 @@ class EpochRun {
       if (host.incarnation > 0 && !host.isDestroyed) void host.boot();
   }
 
-  /** Ends all faults. All hosts must reach the same epoch, and every accepted message must be ordered once. */
+  /** Ends the faults of the honest hosts. All must reach the same epoch, and every accepted message must be ordered once. */
   async runHealedPhase(): Promise<void> {
     const { world } = this;
     this.#isBusy = false;
-    const isDone = (): boolean => {
-      const { epoch, network, machine } = world.newest;
-      const { erased } = machine?.state.membership ?? { erased: new Set() };
-      // A Byzantine writer may have been destroyed before the others learned that it erased its keys.
-      const surviving = network.writers.filter(({ name }) => !world.host(name).isDestroyed);
-      if (epoch > 0 && !surviving.every(({ index }) => erased.has(index))) return false;
-      const up = world.hosts.filter(({ isUp }) => isUp);
-      return up.every((host) => host.epoch === epoch) && world.unordered.length === 0;
-    };
-    for (let ms = 0; ms < convergeMs && world.failed.length === 0; ms += 1000) {
-      this.#heal();
+    if (!(await this.#converge(() => this.#heal()))) return;
+    world.compareStates();
+    forgeWithOldKeys(world);
+  }
+
+  get #hasConverged(): boolean {
+    const { world } = this;
+    const { epoch, network, machine } = world.newest;
+    const erased = machine?.state.membership.erased ?? new Set();
+    const isHonest = ({ fate, isDestroyed }: EpochHost): boolean =>
+      fate === undefined && !isDestroyed;
+    const honest = network.writers.filter(({ name }) => isHonest(world.host(name)));
+    const isErased = ({ index, name }: (typeof honest)[number]): boolean =>
+      erased.has(index) || !world.host(name).isUp;
+    if (epoch > 0 && !honest.every(isErased)) return false;
+    const up = world.hosts.filter((host) => host.isUp && isHonest(host));
+    return up.every((host) => host.epoch === epoch) && world.unordered.length === 0;
+  }
+
+  /** Runs until the running honest hosts agree, and calls `everySecond` meanwhile. Fails the seed if they never do. */
+  async #converge(everySecond: () => void = () => undefined): Promise<boolean> {
+    const { world } = this;
+    const withinMs = convergeMs + (world.ignoresHints ? staleMs : 0);
+    for (let ms = 0; ms < withinMs && world.failed.length === 0; ms += 1000) {
+      everySecond();
       await world.run(1000);
-      if (ms > 5000 && isDone()) {
-        world.compareStates();
-        forgeWithOldKeys(world);
-        return;
-      }
+      if (ms > 5000 && this.#hasConverged) return true;
     }
-    if (world.failed.length > 0) return;
-    const states = world.hosts.map(
-      ({ name, epoch, isUp, writer }) =>
-        `${name}:${epoch}${isUp ? "" : " down"}${writer ? "w" : ""}`,
+    if (world.failed.length === 0)
+      world.failed.push(
+        `the network did not converge: ${world.describe()}; unordered: ${world.unordered}`,
+      );
+    return false;
+  }
+
+  /** Lets a host miss large messages, epochs and replacements, and return over slow lines. */
+  async runAbsence(): Promise<void> {
+    const { world } = this;
+    const { writers, quorum } = world.newest.network;
+    const isMember = (host: EpochHost): boolean => writers.some(({ name }) => name === host.name);
+    const voting = world.hosts.filter(
+      (host) => isMember(host) && host.isUp && (host.fate === undefined || host.fate === "voting"),
     );
-    world.failed.push(
-      `the network did not converge: ${states.join(", ")}; unordered: ${world.unordered}`,
+    // The others must be able to go on without it.
+    const host = this.#pick(
+      world.hosts.filter(
+        (one) => one.isUp && one.fate === undefined && (!isMember(one) || voting.length > quorum),
+      ),
     );
+    if (host === undefined) return;
+    for (const { disk } of world.hosts) disk.heal();
+    const [rate, isOwnLine] = [this.#random.chance(0.5) ? 64 : 128, this.#random.chance(0.7)];
+    this.drawn.add(`a ${isMember(host) ? "writer" : "follower"} returns over a slow line`);
+    const meanwhile = (): Promise<void> => this.#goOnWithout();
+    const { failure } = await runAbsence(world, { host, rate, isOwnLine, meanwhile });
+    if (failure !== undefined) world.failed.push(failure);
+  }
+
+  async #goOnWithout(): Promise<void> {
+    const { world } = this;
+    for (let epochs = this.#random.below(3); world.failed.length === 0; epochs--) {
+      await sendBulk(world, 250_000 << this.#random.below(4));
+      if (epochs === 0) break;
+      this.#submitChange({ mayShrink: false });
+      await world.run(5000);
+      world.change({ kind: "end-epoch" });
+      await world.run(limits.epochEndingMs + 3000);
+    }
+    await this.#converge();
   }
 }

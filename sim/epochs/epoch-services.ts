@@ -1,4 +1,4 @@
-import { createSnapshot, isContestDecided } from "../../src/app/host/store/index.ts";
+import { isContestDecided, readContest } from "../../src/app/host/store/index.ts";
 import { defined, limits } from "../../src/core/base/index.ts";
 import {
   joinerOf,
@@ -12,7 +12,6 @@ import {
   encodeFreshKeys,
   encodeReady,
   encodeTimeUp,
-  encodeTransferred,
   endsAt,
   messageKinds,
 } from "../../src/core/mirror/index.ts";
@@ -20,7 +19,9 @@ import { isAliveAfter } from "../../src/core/proof/index.ts";
 import { mirrorConfigOf } from "../../src/core/replica/index.ts";
 import type { EpochNode } from "./epoch-world-context.ts";
 
-/** What a host does around an epoch change, as the services of a real host do (`src/app/host/node`). */
+/**
+ * Stands in for the services of a real host that use key files and the operator's settings. The walk runs the real ones.
+ */
 export class EpochServices {
   readonly #host: EpochNode;
   #announcedMs: number | undefined;
@@ -34,33 +35,14 @@ export class EpochServices {
   begin(): void {
     this.#announcedMs = undefined;
     this.#hasErased = false;
-    void this.#makeSnapshot();
+    this.#host.world.later(this.#host, 50, () => this.#poll());
   }
 
-  /**
-   * Stores a snapshot of the state with which the epoch began. A writer then submits a message that it has the
-   * snapshot.
-   */
-  async #makeSnapshot(): Promise<void> {
-    const { store, incarnation, world } = this.#host;
-    const ended = store?.takeEnded();
-    const isStopped = (): boolean => incarnation !== this.#host.incarnation;
-    if (store === undefined || ended === undefined) return;
-    const control = { isStopped, pause: () => world.scheduler.sleep(1) };
-    const snapshot = await createSnapshot(ended, store, control).catch(() => undefined);
-    if (snapshot === undefined || isStopped()) return;
-    const announce = (): void => {
-      const { writer, stage } = this.#host;
-      const { transferred } = writer?.state.membership ?? {};
-      if (stage?.self === undefined || transferred?.has(stage.self) === true) return;
-      if (writer?.vitals.isSigning === true)
-        this.#host.submitControl(
-          messageKinds.transferred,
-          encodeTransferred(snapshot.epoch, snapshot),
-        );
-      world.later(this.#host, 2000, announce);
-    };
-    announce();
+  /** Runs the services that poll, until the host leaves the epoch. */
+  #poll(): void {
+    this.#announceReady();
+    this.#probeLostCommittee();
+    this.#host.world.later(this.#host, 250, () => this.#poll());
   }
 
   /** Submits a message when the epoch's time is up. In an idle network, order time does not advance without one. */
@@ -80,7 +62,7 @@ export class EpochServices {
   }
 
   /** Announces that this host is ready, if a planned change awaits it as a joining writer. */
-  announceReady(): void {
+  #announceReady(): void {
     const { follower, member, network, world, name } = this.#host;
     const { planned, ready } = follower?.state.membership ?? { planned: [], ready: new Set() };
     const isAwaited = planned.some(({ change }) => joinerOf(change)?.nodeKey === member.nodeKey);
@@ -147,11 +129,12 @@ export class EpochServices {
    * Probes for running writers of the committee that the administrators declared lost. If one runs, both sides get the
    * refounding document and stop ordering.
    */
-  probeLostCommittee(): void {
+  #probeLostCommittee(): void {
     const { network, world, state, writer } = this.#host;
     const { parent } = network;
     const refounded = parent?.at.refounded;
-    if (writer === undefined || refounded === undefined) return;
+    if (refounded === undefined || (writer === undefined && readContest(state) === undefined))
+      return;
     if (isContestDecided(state, refounded.document)) return;
     const members = new Set(network.writers.map(({ nodeKey }) => nodeKey));
     const lost = defined(parent, "a refounded network has a parent").network.writers.flatMap(

@@ -11,6 +11,7 @@ import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import type { DueRecord } from "../../src/core/mirror/index.ts";
 import type { FollowerHost, HostInput, WriterHost } from "../../src/core/replica/index.ts";
 import type { StateStore } from "../../src/io/ports/index.ts";
+import type { SimHttp } from "../kernel/http.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
 
 /** A host as its services and the epoch simulation see it. */
@@ -32,6 +33,8 @@ export interface EpochNode {
   readonly keepsOldKeys: boolean;
   readonly head: CertifiedHead | undefined;
   push(input: HostInput): void;
+  /** Tells the host that a peer is in another epoch. */
+  hint(): void;
   submitControl(kind: number, wire: Uint8Array): void;
   /** Tells the host that two networks have one name. It orders nothing until its operator decides. */
   contest(refounding: ContestedRefounding): void;
@@ -46,6 +49,11 @@ export interface EpochWorldContext {
   readonly genesis: Network;
   readonly verifier: Verifier;
   readonly nowMs: number;
+  readonly http: SimHttp;
+  /** Hosts ignore all signs that they lag, and nobody pushes hops to them. */
+  readonly ignoresHints: boolean;
+  /** Returns the addresses that the operator of a new host is given. */
+  addressesForJoining(host: EpochNode): readonly string[];
   /** Errors that stopped a host, and violated invariants. */
   readonly failed: unknown[];
   signer(name: string): Signer;

@@ -3,6 +3,7 @@ import {
   type Author,
   type Digest,
   defined,
+  limits,
   Prng,
   protocolVersions,
 } from "../../src/core/base/index.ts";
@@ -14,7 +15,7 @@ import {
   networkOf,
   signJoinRequest,
 } from "../../src/core/committee/index.ts";
-import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
+import { type AcceptedBatch, segmentBytes } from "../../src/core/consensus/index.ts";
 import { readNote, type Signer, type Verifier } from "../../src/core/crypto/index.ts";
 import { dag, dagGenesisSettings } from "../../src/core/dag/index.ts";
 import { type DueRecord, messageKinds, signChange } from "../../src/core/mirror/index.ts";
@@ -22,6 +23,8 @@ import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/inde
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
 import { createSignatures } from "../kernel/crypto.ts";
+import { SimHttp } from "../kernel/http.ts";
+import { type Flow, Lines } from "../kernel/lines.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { EpochHost } from "./epoch-host.ts";
 import { EpochLedger, storedLogSize } from "./epoch-ledger.ts";
@@ -39,6 +42,12 @@ export function consensusFor(
   return name === "dag" ? dagGenesisSettings(n) : votingGenesisSettings(name, n);
 }
 
+/** Estimates the bytes of a batch: its payload, and a signed header of each writer with a reference to each. */
+function sizeOf({ payloads }: AcceptedBatch, { writers: { length } }: Network): number {
+  const segments = payloads.flatMap((payload) => payload.segments);
+  return segments.reduce((sum, one) => sum + segmentBytes(one), 300 + 100 * length);
+}
+
 /** The last epoch of a lost committee, and the log position from which the refounded network continues. */
 interface RefoundingPosition {
   readonly epoch: number;
@@ -49,7 +58,19 @@ interface RefoundingPosition {
 /** A network of many hosts, some of which are the committee of each epoch, with its clock and its invariants. */
 export class EpochWorld implements EpochWorldContext {
   readonly scheduler = new Scheduler();
+  readonly lines = new Lines(this.scheduler);
+  readonly http = new SimHttp({
+    scheduler: this.scheduler,
+    lines: this.lines,
+    paths: {
+      delayMs: () => this.#delayMs(),
+      isCut: (from, to) => this.#partitioned.has([from, to].sort().join(" ")),
+    },
+  });
   readonly random: Prng;
+  ignoresHints = false;
+  /** About one copy of all batches so far, bytes. */
+  orderedBytes = 0;
   readonly genesis: Network;
   readonly hosts: readonly EpochHost[];
   /** Errors that stopped a host, and violated invariants. */
@@ -58,6 +79,7 @@ export class EpochWorld implements EpochWorldContext {
   /** Pairs of hosts that cannot reach each other. */
   readonly #partitioned = new Set<string>();
   readonly #lastMs = new Map<string, number>();
+  readonly #flows = new Map<string, Flow>();
   readonly #links = new Map<string, number>();
   #session = 0;
   #nonce = 0;
@@ -159,7 +181,9 @@ export class EpochWorld implements EpochWorldContext {
 
   /** A host in the newest epoch that any host has reached. */
   get newest(): EpochHost {
-    const up = this.hosts.filter(({ stage, isDestroyed }) => stage !== undefined && !isDestroyed);
+    const up = this.hosts.filter(
+      ({ stage, isDestroyed, fate }) => stage !== undefined && !isDestroyed && fate === undefined,
+    );
     return defined(
       up.reduce<EpochHost | undefined>(
         (a, b) => (a === undefined || b.epoch > a.epoch ? b : a),
@@ -179,16 +203,31 @@ export class EpochWorld implements EpochWorldContext {
     return this.scheduler.run(this.scheduler.nowMs + ms, () => this.failed.length === 0);
   }
 
-  /** Makes every host poll a random other one for new commits, at this interval in milliseconds. */
-  startPolling(everyMs: number): void {
-    this.scheduler.after(everyMs, () => {
-      for (const host of this.hosts) {
-        const other = this.hosts[this.random.below(this.hosts.length)];
-        if (other !== undefined && other !== host && !this.isCut(host, other))
-          void host.poll(other);
-      }
-      this.startPolling(everyMs);
-    });
+  addressesForJoining(host: EpochNode): readonly string[] {
+    const isFounder = this.genesis.writers.some(({ name }) => name === host.name);
+    const [writer] = this.random.shuffled(this.writers);
+    return isFounder || writer === undefined ? [] : [writer.member.http];
+  }
+
+  /** Gives the adversary all keys that a host has, or will have. */
+  compromise(name: string): void {
+    this.#signatures.compromise(name);
+  }
+
+  /** The bytes that a host has received from honest ones. */
+  honestBytesTo({ name }: EpochHost): number {
+    return this.lines.receivedBytes(name, (sender) => this.host(sender).fate === undefined);
+  }
+
+  /** Describes where each host is, for a report. */
+  describe(): string {
+    const started = this.hosts.filter(({ incarnation }) => incarnation > 0);
+    const stateOf = ({ name, epoch, isUp, writer, machine, fate }: EpochHost): string => {
+      const role =
+        writer === undefined ? "" : writer.vitals.isSigning ? " signs" : " does not sign";
+      return `${name} epoch ${epoch}${isUp ? ` commit ${machine?.state.commit.index}${role}` : " down"}${fate === undefined ? "" : ` (${fate})`}`;
+    };
+    return started.map(stateOf).join(", ");
   }
 
   later(host: EpochNode, ms: number, run: () => void): void {
@@ -223,6 +262,8 @@ export class EpochWorld implements EpochWorldContext {
   connect(host: EpochNode): void {
     for (const other of this.writers) {
       const pair = [host.name, other.name].sort().join(" ");
+      if (other.epoch > host.epoch && !this.isCut(host, other)) host.hint();
+      if (other.epoch < host.epoch && !this.isCut(host, other)) other.hint();
       const isRedundant = other === host || other.epoch !== host.epoch || this.#links.has(pair);
       const isOtherNetwork = this.#ledgerOf(host) !== this.#ledgerOf(other);
       if (isRedundant || isOtherNetwork || this.isCut(host, other)) continue;
@@ -254,6 +295,7 @@ export class EpochWorld implements EpochWorldContext {
       [b, a],
     ] as const) {
       const peer = other.stage?.self;
+      this.#flows.get(`${host.name} ${other.name}`)?.close();
       if (peer !== undefined) host.push({ type: "peer-down", peer });
     }
   }
@@ -270,19 +312,34 @@ export class EpochWorld implements EpochWorldContext {
     if (target === undefined || source === undefined) return;
     const pair = [from.name, target.name].sort().join(" ");
     const session = this.#links.get(pair);
+    const sent = this.host(from.name).outgoing(frame, target);
+    if (session === undefined || sent === undefined) return;
     const link = `${from.name} ${target.name}`;
-    const atMs = Math.max(
-      this.scheduler.nowMs + 1 + this.random.below(30),
-      (this.#lastMs.get(link) ?? 0) + 0.001,
-    );
-    this.#lastMs.set(link, atMs);
-    this.#trace.update(`${link} ${atMs} ${frame.length};`);
+    const flow = this.#flows.get(link) ?? this.lines.open(from.name, target.name);
+    this.#flows.set(link, flow);
+    if (flow.queuedBytes > limits.peerQueueBytesMax) return this.ban(from, to);
     const old = this.replayer?.replayAfter(from, frame);
-    this.scheduler.after(atMs - this.scheduler.nowMs, () => {
-      if (session === undefined || this.#links.get(pair) !== session) return;
-      target.push({ type: "message", peer: source, frame });
+    const deliver = (): void => {
+      if (this.#links.get(pair) !== session) return;
+      target.push({ type: "message", peer: source, frame: sent });
       if (old !== undefined) target.push({ type: "message", peer: source, frame: old });
+    };
+    flow.send(sent.length, (inMs, isLast) => {
+      if (isLast) this.scheduler.after(this.#arrivalInMs(link, inMs + this.#delayMs()), deliver);
     });
+  }
+
+  #delayMs(): number {
+    return 1 + this.random.below(30);
+  }
+
+  /** Links deliver in order. */
+  #arrivalInMs(link: string, inMs: number): number {
+    const { nowMs } = this.scheduler;
+    const atMs = Math.max(nowMs + inMs, (this.#lastMs.get(link) ?? 0) + 0.001);
+    this.#lastMs.set(link, atMs);
+    this.#trace.update(`${link} ${atMs};`);
+    return atMs - nowMs;
   }
 
   // ── requests ──
@@ -308,13 +365,13 @@ export class EpochWorld implements EpochWorldContext {
     return signJoinRequest(this.genesis.group, member, keys);
   }
 
-  /** Submits a message through a random writer, if that writer accepts it. */
-  send(): void {
-    const { writers } = this;
+  /** Submits a message of at least `bytes` through a random honest writer, if that writer accepts it. */
+  send(bytes = 0): void {
+    const writers = this.writers.filter(({ fate }) => fate === undefined);
     const host = writers[this.random.below(Math.max(1, writers.length))];
     const ticket = ++this.#ticket;
     const text = `m${ticket}`;
-    if (host?.submit(ticket, text) === true)
+    if (host?.submit(ticket, text.padEnd(bytes)) === true)
       this.#pending.set(ticket, { text, host, run: this.#runs.get(host) ?? 0 });
   }
 
@@ -367,7 +424,8 @@ export class EpochWorld implements EpochWorldContext {
 
   executed(host: EpochNode, batch: AcceptedBatch): void {
     if (this.#isVoid(host, ({ commit }) => batch.index > commit)) return;
-    this.#ledgerOf(host).executed(host.name, batch);
+    if (this.#ledgerOf(host).executed(host.name, batch))
+      this.orderedBytes += sizeOf(batch, host.network);
     for (const { tickets } of batch.payloads)
       for (const ticket of tickets) {
         const pending = this.#pending.get(ticket);
@@ -399,8 +457,9 @@ export class EpochWorld implements EpochWorldContext {
   /** Hosts with logs of the same size have the same replicated entries. */
   compareStates(): void {
     const seen = new Map<number, { readonly name: string; readonly digest: string }>();
-    for (const { name, isUp, state } of this.hosts) {
-      const size = isUp ? storedLogSize(state) : undefined;
+    for (const { name, isUp, state, store } of this.hosts) {
+      // A host whose store is not open may be in the middle of installing a snapshot.
+      const size = isUp && store !== undefined ? storedLogSize(state) : undefined;
       if (size === undefined) continue;
       const digest = sharedEntriesDigest(state);
       const other = seen.get(size) ?? { name, digest };

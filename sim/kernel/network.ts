@@ -1,4 +1,5 @@
-import type { Author, Prng } from "../../src/core/base/index.ts";
+import { type Author, limits, type Prng } from "../../src/core/base/index.ts";
+import { type Flow, Lines } from "./lines.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 /** A running host as its links see it. */
@@ -21,6 +22,8 @@ interface Link {
   readonly lastMs: Map<string, number>;
   /** Sender → frames that a blocked path holds back, in order. */
   readonly queued: Map<string, FrameInFlight[]>;
+  /** Sender → its direction of the present connection. */
+  readonly flows: Map<string, Flow>;
 }
 
 interface FrameInFlight extends Payload {
@@ -43,11 +46,9 @@ export interface NetworkConditions {
   clog: number;
   /** Probability that a frame breaks its link, which loses everything in flight. */
   cut: number;
-  /** Bytes per millisecond: delays each frame by its length, independently of other frames. */
-  bandwidth: number;
 }
 
-const healthy: NetworkConditions = { delayMs: 10, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+const healthy: NetworkConditions = { delayMs: 10, tail: 0, clog: 0, cut: 0 };
 
 /** A link that stays blocked for this long breaks, milliseconds. */
 const idleTimeoutMs = 5000;
@@ -63,7 +64,8 @@ export interface FrameEvent {
 
 /**
  * Links between endpoints with the guarantees of the transport: authenticated, in order, whole frames. Anything else
- * may happen: delays with a heavy tail, clogs, breaks, and partitions of any shape, in one direction or both.
+ * may happen: delays with a heavy tail, clogs, breaks, and partitions of any shape, in one direction or both. Frames
+ * queue on the hosts' lines.
  */
 export class SimNetwork {
   readonly #scheduler: Scheduler;
@@ -73,6 +75,7 @@ export class SimNetwork {
   readonly #links = new Map<string, Link>();
   /** Directions `from>to` that carry nothing. */
   readonly #blocked = new Set<string>();
+  readonly lines: Lines;
   conditions: NetworkConditions = { ...healthy };
   onFrame: (event: FrameEvent) => void = () => undefined;
   onDelivered: (from: string, to: string, frame: Uint8Array) => void = () => undefined;
@@ -81,6 +84,7 @@ export class SimNetwork {
   constructor(scheduler: Scheduler, random: Prng) {
     this.#scheduler = scheduler;
     this.#random = random;
+    this.lines = new Lines(scheduler);
   }
 
   attach(endpoint: Endpoint): void {
@@ -142,11 +146,44 @@ export class SimNetwork {
   #transmit(link: Link, inFlight: FrameInFlight, extraMs: number): void {
     const { from, to, frame } = inFlight;
     this.frames++;
-    const { clog, cut, bandwidth } = this.conditions;
-    if (this.#random.chance(cut)) return this.#break(link);
+    const flow = link.flows.get(from) ?? this.lines.open(from, to);
+    link.flows.set(from, flow);
+    const isOverfull = flow.queuedBytes > limits.peerQueueBytesMax;
+    if (this.#random.chance(this.conditions.cut) || isOverfull) return this.#break(link);
+    flow.send(frame.length, (inMs, isLast) => {
+      if (isLast) this.#propagate(link, inFlight, inMs + extraMs);
+    });
+  }
+
+  #flowsTo(from: string, to: Author): readonly Flow[] {
+    return [...this.#links.values()].flatMap(({ ends, flows }) => {
+      const isToPeer = ends.some((end) => end !== from && this.#authors.get(end) === to);
+      return (isToPeer && flows.get(from)) || [];
+    });
+  }
+
+  /** Bytes that wait in a host's queue for a peer. */
+  queuedBytes(from: string, to: Author): number {
+    return this.#flowsTo(from, to).reduce((sum, flow) => sum + flow.queuedBytes, 0);
+  }
+
+  /** Resolves once the line has taken what is queued for a peer now, or the link has broken. */
+  async whenSent(from: string, to: Author): Promise<void> {
+    const [flow] = this.#flowsTo(from, to);
+    let isSent = false;
+    flow?.send(0, () => {
+      isSent = true;
+    });
+    while (!isSent && (flow?.queuedBytes ?? 0) > 0) await this.#scheduler.sleep(100);
+  }
+
+  /** A frame has entered the line, and needs `extraMs` more than the path takes. */
+  #propagate(link: Link, inFlight: FrameInFlight, extraMs: number): void {
+    const { from, to, frame } = inFlight;
+    const { clog } = this.conditions;
     const direction = `${from}>${to}`;
     const clogMs = this.#random.chance(clog) ? this.#random.below(5000) : 0;
-    const delayMs = this.delayMs() + clogMs + extraMs + frame.length / bandwidth;
+    const delayMs = this.delayMs() + clogMs + extraMs;
     const now = this.#scheduler.nowMs;
     const arrivesMs = Math.max((link.lastMs.get(direction) ?? 0) + 0.001, now + delayMs);
     link.lastMs.set(direction, arrivesMs);
@@ -212,7 +249,14 @@ export class SimNetwork {
     const key = ends.join("-");
     let link = this.#links.get(key);
     if (link === undefined) {
-      link = { ends, generation: 0, isUp: false, lastMs: new Map(), queued: new Map() };
+      link = {
+        ends,
+        generation: 0,
+        isUp: false,
+        lastMs: new Map(),
+        queued: new Map(),
+        flows: new Map(),
+      };
       this.#links.set(key, link);
     }
     return link;
@@ -236,6 +280,8 @@ export class SimNetwork {
     if (!link.isUp) return;
     link.isUp = false;
     link.queued.clear();
+    for (const flow of link.flows.values()) flow.close();
+    link.flows.clear();
     link.generation++;
     const [a, b] = link.ends;
     for (const [self, other] of [

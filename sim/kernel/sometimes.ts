@@ -13,7 +13,6 @@ const rareStates = [
   "the power failed again during a start",
   "a writer too few",
   "wrong content refused",
-  "an unreadable answer refused",
   "a source refused: BAD_SIGNATURE",
   "a source refused: NO_QUORUM",
   "a source refused: BROKEN_CHAIN",

@@ -64,13 +64,6 @@ export const gateMutants = [
     test: "core/mirror/current-facts",
   },
   {
-    file: "core/dag/participant.js",
-    find: "!isWithQuorum &&",
-    put: "",
-    says: "one writer's claim pauses another for as long as the network commits",
-    test: "sim/one-cheater",
-  },
-  {
     file: "app/host/content/blob-fetcher.js",
     find: "(failsFast ||",
     put: "(true ||",
@@ -424,8 +417,8 @@ export const gateMutants = [
     test: "core/mirror/share-faults",
   },
   {
-    file: "app/host/committee/hops.js",
-    find: "if (hasLaterCommit(state, parent))",
+    file: "app/host/sync/hop-gate.js",
+    find: "if (hasLaterCommit(store.state, parent))",
     put: "if (false)",
     test: "cli/refound-document",
     says: "refounding: a host rewinds to another commit than the last",

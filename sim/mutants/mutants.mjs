@@ -14,6 +14,7 @@ import { repositoryMutants } from "./repository-mutants.mjs";
 import { serviceMutants } from "./service-mutants.mjs";
 import { shareMutants } from "./share-mutants.mjs";
 import { stagingMutants } from "./staging-mutants.mjs";
+import { syncMutants } from "./sync-mutants.mjs";
 import { transferMutants } from "./transfer-mutants.mjs";
 import { votingMutants } from "./voting-mutants.mjs";
 import { walkMutants } from "./walk-mutants.mjs";
@@ -34,6 +35,7 @@ export const mutants = [
   ...protocolMutants,
   ...serviceMutants,
   ...stagingMutants,
+  ...syncMutants,
   // ── the rule ──
   {
     file: "core/dag/decide.js",
@@ -382,19 +384,6 @@ export const mutants = [
     find: "if (localDigest !== undefined && localDigest !== certified.digest) {",
     put: "if (false) {",
     says: "a certified rival of an own commit is not noticed",
-  },
-  {
-    file: "core/broadcast/state-transfer.js",
-    find: "Math.max(nowMs + minWaitMs, this.#inFlight?.untilMs ?? this.#laggingSinceMs + this.#policy.timeoutMs)",
-    put: "(this.#inFlight?.untilMs ?? this.#laggingSinceMs + this.#policy.timeoutMs)",
-    says: "wakes in the past",
-    test: "core/replica/host-parts",
-  },
-  {
-    file: "core/dag/intake.js",
-    find: 'if (!this.#stateTransfer.settleRequest(peer))\n            return yield fault("NOT_ASKED");',
-    put: "",
-    says: "answers to no question are taken",
   },
   {
     file: "core/replica/peers.js",
@@ -926,20 +915,6 @@ export const mutants = [
     find: "if (recovery.guard.joined !== undefined)\n            this.leave(recovery.guard.joined);",
     put: "",
     says: "who has left a group vouches for it after a restart",
-  },
-  {
-    file: "core/broadcast/state-transfer.js",
-    find: "forget(peer) {",
-    put: "forget(peer) {\n        this.#strikes.delete(peer);",
-    says: "a liar is believed anew on each link",
-    test: "core/replica/host-parts",
-  },
-  {
-    file: "core/broadcast/state-transfer.js",
-    find: "const candidates = endorsedIndex > lastIndex ? [...reachable] : claimants;",
-    put: "const candidates = [...reachable];",
-    says: "others are asked for what one says",
-    test: "core/replica/host-parts",
   },
   {
     file: "core/replica/executor.js",

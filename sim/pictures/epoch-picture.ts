@@ -86,7 +86,6 @@ class RecordingWorld extends EpochWorld {
 export async function drawEpoch(seed = 3): Promise<string> {
   const world = new RecordingWorld(seed);
   await world.boot();
-  world.startPolling(50);
   const load = (): void => {
     world.send();
     world.scheduler.after(25, load);

@@ -45,7 +45,7 @@ export async function runFlp(consensus: ConsensusName, forMs = 8000): Promise<Fl
     losesQuorum: false,
     syncMs: 1,
   });
-  world.links.conditions = { delayMs, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+  world.links.conditions = { delayMs, tail: 0, clog: 0, cut: 0 };
   const timeline = new Timeline({ fromMs: 850, toMs: 2450 });
   timeline.watch(world);
   const { scheduler, check, writers } = world;

@@ -105,7 +105,7 @@ function createWorld(situation: Situation): World {
     equivocating.isHonest = false;
     equivocator.corrupt(equivocating, world);
   }
-  world.links.conditions = { delayMs: 20, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+  world.links.conditions = { delayMs: 20, tail: 0, clog: 0, cut: 0 };
   return world;
 }
 

@@ -8,10 +8,16 @@ import {
   type Progress,
   type SignedRecord,
   type SourceRequest,
-  type SourceResult,
   signRecord,
 } from "../../src/core/broadcast/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
+import {
+  type Outcome,
+  type SyncInput,
+  SyncLoop,
+  type SyncRequest,
+  type SyncView,
+} from "../../src/core/sync/index.ts";
 import type { Signatures } from "../kernel/crypto.ts";
 
 /**
@@ -30,14 +36,14 @@ export interface SwarmWorld {
   readonly bootstrapPeers: readonly { readonly url: string; readonly key: PublicKey }[];
   after(ms: number, run: () => void): () => void;
   exchange(from: SwarmHost, request: NonNullable<ReturnType<Gossip["due"]>>): void;
-  follow(from: SwarmHost, request: SourceRequest): void;
+  request(from: SwarmHost, request: SyncRequest): void;
 }
 
 /** A follower whose request waits for new commits (long polling). */
 interface WaitingFollower {
   readonly follower: SwarmHost;
   readonly isLazy: boolean;
-  readonly respond: (result: SourceResult, progress: Progress) => void;
+  readonly respond: (outcome: Outcome, progress: Progress) => void;
 }
 
 /** Followers that a host accepts at once, and the time that a request waits for new commits, milliseconds. */
@@ -45,6 +51,10 @@ const followerSlots = 8;
 const waitMs = 20_000;
 /** Age at which a host replaces its record, milliseconds. */
 const renewMs = 1_800_000;
+
+const delivered: Outcome = { kind: "new", bytes: 700 };
+const empty: Outcome = { kind: "empty" };
+const full: Outcome = { kind: "refused", code: "NO_PLACE" };
 
 /** A host reduced to the broadcast: whom it follows, with whom it gossips, and its progress. */
 export class SwarmHost {
@@ -55,6 +65,7 @@ export class SwarmHost {
   readonly #world: SwarmWorld;
   readonly gossip: Gossip;
   readonly following: PlumtreeBroadcast;
+  readonly #loop: SyncLoop | undefined;
   isUp = false;
   progress = noProgress;
   /** Commit → when the host received it, virtual milliseconds. */
@@ -65,6 +76,7 @@ export class SwarmHost {
   readonly #slots = new FollowerSlots(followerSlots);
   readonly #waiting = new Set<WaitingFollower>();
   #cancelWake: () => void = () => undefined;
+  #cancelTick: () => void = () => undefined;
 
   constructor(world: SwarmWorld, name: string, kind: SwarmKind) {
     this.#world = world;
@@ -86,9 +98,7 @@ export class SwarmHost {
       ownRecord: () => this.record,
       progress: () => this.progress,
       onClaim: (url, progress) => {
-        if (!hasSources) return;
-        this.following.onClaim(url, progress, world.nowMs);
-        this.poll();
+        this.step({ type: "claim", source: url, progress });
       },
       // Sybils contact only one another.
       mayContact: (url) => kind !== "sybil" || url.includes("sybil"),
@@ -96,10 +106,10 @@ export class SwarmHost {
     this.following = new PlumtreeBroadcast({
       bootstrapPeers: bootstrapPeers.map(({ url }) => url),
       neighbours: () => this.gossip.sources,
-      onWithheld: () => this.gossip.renew(),
       random,
-      followedMax: hasSources ? 2 : 0,
+      followedMax: 2,
     });
+    this.#loop = hasSources ? new SyncLoop(random) : undefined;
   }
 
   get record(): SignedRecord | undefined {
@@ -127,12 +137,14 @@ export class SwarmHost {
   start(): void {
     this.isUp = true;
     this.poll();
+    this.step({ type: "enter" });
   }
 
   stop(): void {
     this.isUp = false;
     this.#cancelWake();
-    for (const { respond } of this.#waiting) respond("silent", noProgress);
+    this.#cancelTick();
+    for (const { respond } of this.#waiting) respond({ kind: "silent" }, noProgress);
     this.#waiting.clear();
   }
 
@@ -141,49 +153,104 @@ export class SwarmHost {
     if (!isAhead(progress, this.progress)) return;
     this.progress = progress;
     this.receivedMs.set(progress.commit, this.#world.nowMs);
-    this.following.onProgress(progress);
     if (this.kind === "mute" || this.kind === "sybil") return;
     for (const waiting of this.#waiting)
-      waiting.respond(waiting.isLazy ? { ahead: progress } : "delivered", progress);
+      waiting.respond(waiting.isLazy ? { kind: "announced", progress } : delivered, progress);
     this.#waiting.clear();
   }
 
-  /** Sends the requests that are due, and schedules the next wake-up. */
+  /** Gossips if that is due, and schedules the next wake-up. */
   poll(): void {
     if (!this.isUp) return;
     const { nowMs } = this.#world;
     const request = this.gossip.due(nowMs);
     if (request !== undefined) this.#world.exchange(this, request);
-    for (const request of this.following.due(nowMs)) this.#world.follow(this, request);
     this.#cancelWake();
-    const nextMs = Math.min(this.gossip.wakeMs, this.following.wakeMs(nowMs));
-    this.#cancelWake = this.#world.after(Math.max(1, nextMs - nowMs), () => this.poll());
+    this.#cancelWake = this.#world.after(Math.max(1, this.gossip.wakeMs - nowMs), () =>
+      this.poll(),
+    );
   }
 
-  /** Responds to a follower at once, or when there are new commits. */
-  onFollowRequest(
+  /** Steps the sync loop, and performs its effects. A stopped host only lets its open requests end. */
+  step(input: SyncInput): void {
+    const { nowMs } = this.#world;
+    for (const effect of this.#loop?.step(input, this.#view, nowMs) ?? []) {
+      if (effect.type === "request") this.#world.request(this, effect);
+      if (effect.type === "withheld") this.gossip.renew();
+      if (effect.type !== "wake" || !this.isUp) continue;
+      this.#cancelTick();
+      const tick = (): void => this.step({ type: "tick" });
+      this.#cancelTick = this.#world.after(Math.max(1, effect.atMs - nowMs), tick);
+    }
+  }
+
+  get #view(): SyncView {
+    const { progress, following: broadcast, gossip } = this;
+    const { nowMs, bootstrapPeers } = this.#world;
+    const committee = bootstrapPeers.map(({ url }) => url);
+    return {
+      broadcast,
+      position: {
+        ...withoutEpochs,
+        isHalted: !this.isUp,
+        progress,
+        executed: progress.commit,
+        leaseS: progress.leaseS,
+        leaseAgeMs: nowMs - 1000 * progress.leaseS,
+      },
+      sources: {
+        ...{ committee, faults: { f: 1, c: 0 }, configured: [], former: [], isTrusted: () => true },
+        get neighbours() {
+          return gossip.sources;
+        },
+      },
+    };
+  }
+
+  /** Responds at once, or to a long poll when there are new commits. */
+  onRequest(follower: SwarmHost, { item }: SyncRequest, respond: WaitingFollower["respond"]): void {
+    const { kind, progress } = this;
+    if (item.kind !== "poll" && item.kind !== "batches") return respond(empty, progress);
+    const mode = item.kind === "poll" ? item.mode : "now";
+    if (kind === "idle") return respond(full, noProgress);
+    if (mode !== "now" && !this.#slots.take(follower.name, follower.name, this.#world.nowMs))
+      return respond(full, progress);
+    this.#onAdmitted(follower, mode, respond);
+  }
+
+  #onAdmitted(
     follower: SwarmHost,
-    { mode }: SourceRequest,
+    mode: SourceRequest["mode"],
     respond: WaitingFollower["respond"],
   ): void {
     const { kind, progress } = this;
-    if (kind === "idle") return respond("full", noProgress);
-    if (mode !== "now" && !this.#slots.take(follower.name, follower.name, this.#world.nowMs))
-      return respond("full", progress);
+    const isLazy = mode === "lazy";
     if (kind === "boaster")
-      return respond(mode === "lazy" ? { ahead: overstate(progress) } : "empty", progress);
+      return respond(
+        isLazy ? { kind: "announced", progress: overstate(progress) } : empty,
+        progress,
+      );
     const isMute = kind === "mute" || kind === "sybil";
-    const hasNewCommits = !isMute && isAhead(progress, follower.progress);
-    if (hasNewCommits)
-      return respond(mode === "lazy" ? { ahead: progress } : "delivered", progress);
-    if (mode === "now") return respond("empty", progress);
-    const waiting = { follower, isLazy: mode === "lazy", respond };
+    if (!isMute && isAhead(progress, follower.progress))
+      return respond(isLazy ? { kind: "announced", progress } : delivered, progress);
+    if (mode === "now") return respond(empty, progress);
+    const waiting = { follower, isLazy, respond };
     this.#waiting.add(waiting);
     this.#world.after(waitMs, () => {
-      if (this.#waiting.delete(waiting)) respond("empty", this.progress);
+      if (this.#waiting.delete(waiting)) respond(empty, this.progress);
     });
   }
 }
+
+/** The position of a reader in a network that never changes its epoch. */
+const withoutEpochs = {
+  isWriter: false,
+  isBehind: false,
+  laterEpochAfter: undefined,
+  replayMax: 0,
+  awaitsSplit: false,
+  wantsHistory: false,
+} as const;
 
 function overstate(progress: Progress): Progress {
   return { ...progress, commit: progress.commit + 1000 };

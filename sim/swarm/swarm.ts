@@ -1,11 +1,7 @@
 import { Prng } from "../../src/core/base/index.ts";
-import type {
-  GossipRequest,
-  Progress,
-  SourceRequest,
-  SourceResult,
-} from "../../src/core/broadcast/index.ts";
+import { type GossipRequest, isAhead, type Progress } from "../../src/core/broadcast/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
+import type { Outcome, SyncRequest } from "../../src/core/sync/index.ts";
 import { createSignatures } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { SwarmHost, type SwarmKind, type SwarmWorld } from "./swarm-host.ts";
@@ -13,8 +9,6 @@ import { SwarmHost, type SwarmKind, type SwarmWorld } from "./swarm-host.ts";
 const startMs = 1_700_000_000_000;
 /** Timeout for a response, milliseconds. */
 const timeoutMs = 5000;
-/** Size of a response with new commits: a range of commits and a checkpoint, bytes. */
-const commitsBytes = 700;
 const requestBytes = 120;
 
 export interface SwarmOptions {
@@ -134,40 +128,35 @@ export class Swarm implements SwarmWorld {
     });
   }
 
-  follow(from: SwarmHost, request: SourceRequest): void {
-    const to = this.#byUrl.get(request.source);
-    const isDelivered = to !== undefined && this.#arrives(from, to, requestBytes);
-    if (!isDelivered) {
-      this.after(timeoutMs, () => {
-        from.following.onResult(request, "silent", this.nowMs);
-        from.poll();
-      });
-      return;
-    }
+  request(from: SwarmHost, request: SyncRequest): void {
+    const { id, source } = request;
+    const to = this.#byUrl.get(source);
+    const settle = (outcome: Outcome): void => from.step({ type: "outcome", id, outcome });
+    if (to === undefined || !this.#arrives(from, to, requestBytes))
+      return void this.after(timeoutMs, () => settle({ kind: "silent" }));
     this.after(this.#delayMs, () =>
-      to.onFollowRequest(from, request, (result, progress) =>
-        this.#respond({ from: to, to: from }, { request, result, progress }),
+      to.onRequest(from, request, (outcome, progress) =>
+        this.#respond({ from: to, to: from }, { outcome, progress, settle }),
       ),
     );
   }
 
   #respond(
     { from, to }: Pick<SwarmDelivery, "from" | "to">,
-    {
-      request,
-      result,
-      progress,
-    }: { request: SourceRequest; result: SourceResult; progress: Progress },
+    response: { outcome: Outcome; progress: Progress; settle: (outcome: Outcome) => void },
   ): void {
-    const [hasNewCommits, sentMs] = [result === "delivered", this.nowMs];
-    const isLost = !this.#arrives(from, to, hasNewCommits ? commitsBytes : requestBytes);
-    this.after(isLost ? timeoutMs : this.#delayMs, () => {
+    const { outcome, progress, settle } = response;
+    const sentMs = this.nowMs;
+    if (!this.#arrives(from, to, outcome.kind === "new" ? outcome.bytes : requestBytes))
+      return void this.after(timeoutMs, () => settle({ kind: "silent" }));
+    this.after(this.#delayMs, () => {
+      if (outcome.kind !== "new") return settle(outcome);
+      if (!isAhead(progress, to.progress)) return settle({ kind: "overtaken" });
       const { commit } = progress;
-      if (!isLost && hasNewCommits && commit > to.progress.commit)
+      if (commit > to.progress.commit)
         this.deliveries.push({ from, to, sentMs, atMs: this.nowMs, commit });
-      if (!isLost && hasNewCommits) to.advance(progress);
-      to.following.onResult(request, isLost ? "silent" : result, this.nowMs);
-      to.poll();
+      to.advance(progress);
+      settle(outcome);
     });
   }
 

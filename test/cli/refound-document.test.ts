@@ -10,9 +10,9 @@ import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SimStateStore } from "../../sim/index.ts";
 import { advanceByAll, fetchNewestBase } from "../../src/app/client/verify/index.ts";
-import { refoundingFault } from "../../src/app/host/committee/hops.ts";
 import { encodeGroupEpoch } from "../../src/app/host/store/epochs/group-epoch.ts";
 import { logKeys } from "../../src/app/host/store/keys.ts";
+import { HopGate } from "../../src/app/host/sync/index.ts";
 import { signDocument } from "../../src/cli/members/refound-document.ts";
 import { chooseBase, encodeReport } from "../../src/cli/members/refound-reports.ts";
 import { bigEndian, defined } from "../../src/core/base/index.ts";
@@ -149,10 +149,11 @@ test("a host refuses a refounding whose commit is not the last one in its own lo
     [[stateKeys.mirror, encodeState({ ...initialState(network), log: log.frontier })]],
     [[logKeys.group, encodeGroupEpoch(network)]],
   );
+  const gate = new HopGate({ store: { state }, ports: { clock: { nowMs: Date.now } } } as never);
   const faults = [0, 250].map((leafIndex) => {
     const wire = signRefounding({ ...refounding, ...baseAt(leafIndex) }, [anna.signer, ben.signer]);
     const read = readRefounding({ network, verifier }, wire);
-    return refoundingFault((read.ok && read.value.network) || assert.fail(), state)?.code;
+    return gate.refoundingFault((read.ok && read.value.network) || assert.fail())?.code;
   });
   assert.deepEqual(faults, ["WRONG_PROOF", undefined]);
 });

@@ -4,8 +4,8 @@ import "./install.ts";
 import assert from "node:assert/strict";
 import { mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { EpochDiscovery } from "../../src/app/host/committee/index.ts";
 import { ContentFetcher } from "../../src/app/host/content/index.ts";
+import { CatchUp, HopGate } from "../../src/app/host/sync/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { defined, ok } from "../../src/core/base/index.ts";
 import { reconfigure, signsAgain, start, stop } from "../walk/steps/accidents.ts";
@@ -24,6 +24,21 @@ async function passEpoch(world: World): Promise<void> {
   await endEpoch(world);
   await sleep(10_000);
 }
+
+/** Each disables one way in which a host is told of a later epoch. */
+const mutes: Readonly<Record<string, () => void>> = {
+  hints() {
+    for (const name of ["hint", "onClaim"] as const)
+      mock.method(CatchUp.prototype, name, () => undefined);
+  },
+  pushes() {
+    const { take } = HopGate.prototype;
+    // Only a response to the host's own request comes with the epoch in which it begins.
+    HopGate.prototype.take = function (this: HopGate, body, from) {
+      return from === undefined ? Promise.resolve(ok(false)) : take.call(this, body, from);
+    };
+  },
+};
 
 /** What happens until r0 returns. */
 const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
@@ -63,7 +78,7 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await stop(world, "r0");
     await operate(world, "w0", "epoch", "end", ...world.signing());
   },
-  /** A second argument names the way to learn of the epoch that fails. */
+  /** Further arguments name the `mutes` that apply. */
   async replacedSources(world) {
     await stop(world, "r0");
     await stop(world, "w3");
@@ -77,9 +92,7 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await passEpoch(world);
     await sleep(20_000);
     for (const name of ["w0", "w1", "w2"]) await stop(world, name);
-    mock.method(EpochDiscovery.prototype, process.argv[3] as "onClaim" | "onPush", async () =>
-      ok({}),
-    );
+    for (const name of process.argv.slice(3)) defined(mutes[name], "a mute")();
     await start(world, "w3");
     await sleep(60_000);
     await signsAgain(world, "w3");

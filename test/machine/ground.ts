@@ -8,8 +8,9 @@ import { backup } from "../walk/steps/backup.ts";
 import type { Ground } from "../walk/world.ts";
 import { fillDisk, repairDisks, unmount } from "./disk-faults.ts";
 import { play } from "./events.ts";
-import { copyStores, cutOff, MachineHost, newDisks, setClock, smalti } from "./hosts.ts";
+import { copyStores, cutOff, MachineHost, newDisks, setClock, smalti, terminate } from "./hosts.ts";
 import { favour, newNetwork, newPort } from "./sockets.ts";
+import { resetSourceLiar, sourceLiar } from "./source-liar.ts";
 import { resetTap, tap } from "./tap.ts";
 import { begin } from "./time.ts";
 
@@ -25,6 +26,7 @@ export const simulated: Ground = {
     newDisks();
     repairDisks();
     resetTap();
+    resetSourceLiar();
     return play(story);
   },
   failures,
@@ -66,6 +68,8 @@ export const simulated: Ground = {
   cutOff,
   favour,
   tap,
+  sourceLiar,
+  terminate,
   backup: async (home) => {
     const [restore, putBack] = [await backup(home), copyStores(join(home, "data"))];
     return async () => {

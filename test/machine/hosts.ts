@@ -1,14 +1,17 @@
+import assert from "node:assert/strict";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { SimStateStore } from "../../sim/index.ts";
 import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
 import { run } from "../../src/cli/run.ts";
+import { defined } from "../../src/core/base/index.ts";
 import type { StateStore } from "../../src/io/ports/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
+import { until } from "../support/until.ts";
 import { Life, life, plan, within } from "./events.ts";
 import { openMemoryLinks } from "./links.ts";
-import { equip } from "./process.ts";
+import { equip, ownOf } from "./process.ts";
 import { connectOnly } from "./sockets.ts";
 import { chance, someMs } from "./time.ts";
 
@@ -84,6 +87,7 @@ export class MachineHost {
     let hasEnded = false;
     const main = async (): Promise<void> => {
       await run(["start", "--home", this.home]);
+      exitCodes.set(own, Number(process.exitCode ?? 0));
       // All simulated processes share it.
       process.exitCode = undefined;
     };
@@ -91,7 +95,8 @@ export class MachineHost {
       .catch(() => undefined)
       .then(() => {
         hasEnded = true;
-        if (this.#life === own) this.#onFailure(`${this.name}: ${about.stderr}`);
+        if (this.#life === own && !terminated.has(own))
+          this.#onFailure(`${this.name}: ${about.stderr}`);
       });
     while (!(await this.#isServing())) {
       if (hasEnded) throw new Error(`${this.name} does not start: ${about.stderr}`);
@@ -115,6 +120,21 @@ export class MachineHost {
 }
 
 const running = new Map<string, Life>();
+
+/** The processes that were sent SIGTERM, and the exit codes of those that ended by themselves. */
+const [terminated, exitCodes] = [new WeakSet<Life>(), new WeakMap<Life, number>()];
+/** Time within which a host must stop after SIGTERM, milliseconds. */
+const terminateMs = 30_000;
+
+/** Sends SIGTERM to a running host, and waits until it has stopped without an error. */
+export async function terminate(host: string): Promise<void> {
+  const own = defined(running.get(host), host);
+  const about = defined(ownOf(own), "a process");
+  terminated.add(own);
+  plan(0, defined(about.onTerminate, "a handler"), own);
+  await until(() => exitCodes.has(own) || own.isOver, terminateMs, `${host} stops`);
+  assert.equal(exitCodes.get(own), 0, `${host} stops without an error: ${about.stderr}`);
+}
 
 /** Makes the clock of a running host wrong. */
 export function setClock(host: string, aheadMs: number): void {

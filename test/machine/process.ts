@@ -5,6 +5,8 @@ interface Own {
   readonly env: NodeJS.ProcessEnv;
   stdout: string;
   stderr: string;
+  /** Its handler of SIGTERM. */
+  onTerminate?: () => void;
 }
 
 const own = new WeakMap<Life, Own>();
@@ -15,6 +17,9 @@ export function equip(of: Life, env: NodeJS.ProcessEnv): Own {
   own.set(of, about);
   return about;
 }
+
+/** Returns what a process has for itself, if it was equipped. */
+export const ownOf = (of: Life): Own | undefined => own.get(of);
 
 /** Replaces `process` where each simulated process needs its own. */
 export function replaceProcess(): void {
@@ -27,10 +32,14 @@ export function replaceProcess(): void {
     if (own.has(life())) life().end();
     else exit(code);
   }) as typeof process.exit;
-  // Hosts are killed here, and never get a signal.
+  // The real process has no handlers of simulated ones.
   const once = process.once.bind(process);
-  process.once = ((event: string, listener: () => void) =>
-    own.has(life()) ? process : once(event, listener)) as typeof process.once;
+  process.once = ((event: string, listener: () => void) => {
+    const about = own.get(life());
+    if (about === undefined) return once(event, listener);
+    if (event === "SIGTERM") about.onTerminate = listener;
+    return process;
+  }) as typeof process.once;
   for (const name of ["stdout", "stderr"] as const) {
     const stream = process[name];
     const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;

@@ -1,11 +1,15 @@
 import { join } from "node:path";
+import { SnapshotService } from "../../src/app/host/committee/index.ts";
 import { SharedEffects } from "../../src/app/host/node/roles/effects.ts";
 import { Reader } from "../../src/app/host/node/roles/reader.ts";
 import { Writer } from "../../src/app/host/node/roles/writer.ts";
+import { HostStore } from "../../src/app/host/store/index.ts";
+import { CatchUp } from "../../src/app/host/sync/index.ts";
+import { SnapshotGate } from "../../src/app/host/sync/snapshot-gate.ts";
 import { ok, type Result } from "../../src/core/base/index.ts";
 import { Proposer } from "../../src/core/dag/proposer.ts";
 import { postMessage } from "../walk/post-message.ts";
-import type { Tap, TapListener } from "../walk/tap.ts";
+import type { EpochPoint, Tap, TapListener } from "../walk/tap.ts";
 import { type Life, life, plan } from "./events.ts";
 import { storeIn } from "./hosts.ts";
 
@@ -15,6 +19,27 @@ type Role = Pick<Writer, "state" | "order"> & { start(): unknown };
 const roles = new Map<string, { readonly role: Role; readonly process: Life }>();
 let observer: { readonly listener: TapListener; readonly process: Life } | undefined;
 let isBypassed = false;
+let watcher: ((host: string, point: EpochPoint) => void) | undefined;
+
+/** Reports a point whenever a method is called. */
+function markPoint<T extends object>(prototype: T, method: keyof T, point: EpochPoint): void {
+  const original = prototype[method] as (...args: unknown[]) => unknown;
+  Reflect.set(prototype, method, function (this: T, ...args: unknown[]): unknown {
+    watcher?.(life().name, point);
+    return original.apply(this, args);
+  });
+}
+
+markPoint(CatchUp.prototype, "leave", "leaving");
+markPoint(HostStore.prototype, "recover", "opening");
+markPoint(SnapshotService.prototype, "start", "snapshot");
+markPoint(SnapshotGate.prototype, "put", "piece");
+markPoint(SnapshotGate.prototype, "install", "installing");
+
+const pointsByEvent: Readonly<Record<string, EpochPoint>> = {
+  "epoch-ended": "last batch",
+  "snapshot-named": "snapshot named",
+};
 
 function instrument(prototype: Role): void {
   const { start, order } = prototype;
@@ -34,6 +59,8 @@ instrument(Reader.prototype);
 const { perform } = SharedEffects.prototype;
 SharedEffects.prototype.perform = function (this: SharedEffects, effect): void {
   if (effect.type === "mirror") observer?.listener.onEvent(life().name, effect.event);
+  const point = effect.type === "mirror" ? pointsByEvent[effect.event.type] : undefined;
+  if (point !== undefined) watcher?.(life().name, point);
   perform.call(this, effect);
 };
 
@@ -60,6 +87,7 @@ export function resetTap(): void {
   roles.clear();
   observer = undefined;
   backdater = undefined;
+  watcher = undefined;
 }
 
 /** The tap of the simulated machine. */
@@ -81,6 +109,13 @@ export const tap: Tap = {
   },
   hidePauses: (host) => {
     backdater = host;
+  },
+  watch: (onPoint) => {
+    const own = life();
+    watcher = (host, point) => void plan(0, () => watcher && onPoint(host, point), own);
+    return () => {
+      watcher = undefined;
+    };
   },
   later: (ms, work) => void plan(ms, () => void work(), observer?.process),
   replica: ({ name, home }) => {

@@ -5,7 +5,6 @@ import {
   type AdversaryName,
   adversaries,
   adversariesAgainst,
-  adversaryNames,
   consensusNames,
   faultKinds,
   planOf,
@@ -31,7 +30,7 @@ const atViewChanges: readonly string[] = ["mixer", "hider", "reopener"];
 
 describe("each adversary misbehaves, and the invariants hold", () => {
   test("every adversary name has an implementation", () => {
-    const names = new Set([...adversaryNames, ...adversariesAgainst("pbft")]);
+    const names = new Set([...adversariesAgainst("dag"), ...adversariesAgainst("pbft")]);
     assert.deepEqual(adversaries.map(({ name }) => name).sort(), [...names].sort());
   });
 
@@ -39,7 +38,7 @@ describe("each adversary misbehaves, and the invariants hold", () => {
     test(`${name}: ${description}`, tier(i % 3 === 0 ? "ci" : "long"), async () => {
       const seen: string[] = [];
       // Blocks are large enough to be relayed.
-      const isDag = name === "gatekeeper" || adversaryNames.some((candidate) => candidate === name);
+      const isDag = adversariesAgainst("dag").includes(name);
       const worlds = [
         [1, isDag ? "dag" : "pbft"],
         [2, isDag ? "dag" : "collector"],

@@ -3,11 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { drawEpoch, EpochWorld, refound } from "../../sim/index.ts";
-import {
-  readHops,
-  readOfferedSnapshot,
-  readUnconfirmedSnapshot,
-} from "../../src/app/host/store/index.ts";
+import { readHops, readOfferedSnapshot } from "../../src/app/host/store/index.ts";
 import { decode, encode, type Value } from "../../src/core/codec/index.ts";
 import {
   decodeConfiguration,
@@ -35,7 +31,6 @@ describe("changing the epoch", () => {
   test("all writers get new keys, and a new epoch rejects signatures of old ones", async () => {
     const world = new EpochWorld(71);
     await world.boot();
-    world.startPolling(150);
     world.send();
     await world.run(1000);
     const [first] = world.writers;
@@ -89,7 +84,6 @@ describe("changing the epoch", () => {
   test("an epoch ends although one writer is silent, and that writer follows later", async () => {
     const world = new EpochWorld(72);
     await world.boot();
-    world.startPolling(150);
     const silent = world.host("h3");
     silent.crash("kill");
     world.change({ kind: "end-epoch" });
@@ -106,7 +100,6 @@ describe("changing the epoch", () => {
   test("a new writer that crashes after announcing readiness stops no epoch", async () => {
     const world = new EpochWorld(73);
     await world.boot();
-    world.startPolling(150);
     const joiner = world.host("h4");
     void joiner.boot();
     world.change({
@@ -128,7 +121,6 @@ describe("changing the epoch", () => {
   test("all founders are replaced one by one, and the log continues", async () => {
     const world = new EpochWorld(74);
     await world.boot();
-    world.startPolling(100);
     for (let i = 0; i < 4; i++) {
       const joiner = world.host(`h${i + 4}`);
       void joiner.boot();
@@ -156,7 +148,6 @@ describe("changing the epoch", () => {
   test("a hop with any altered part is refused", async () => {
     const world = new EpochWorld(75);
     await world.boot();
-    world.startPolling(150);
     world.change({ kind: "end-epoch" });
     await untilEpoch(world, 1);
     const { genesis: network, verifier } = world;
@@ -214,7 +205,6 @@ describe("an old committee that is compromised later", () => {
   }> {
     const world = new EpochWorld(81);
     await world.boot();
-    world.startPolling(150);
     world.send();
     await world.run(1000);
     const before = world.newest.network;
@@ -300,7 +290,6 @@ describe("costs and effects of an epoch", () => {
   test("a host that executed more than the refounded network includes drops the rest", async () => {
     const world = new EpochWorld(91);
     await world.boot();
-    world.startPolling(100);
     const client = world.signer("client");
     const { group } = world.genesis;
     for (let sequence = 0; sequence < 30; sequence++) {
@@ -316,7 +305,6 @@ describe("costs and effects of an epoch", () => {
   test("a crashed host with an older snapshot drops what a refounding excludes", async () => {
     const world = new EpochWorld(92);
     await world.boot();
-    world.startPolling(100);
     for (const epoch of [1, 2]) {
       world.change({ kind: "end-epoch" });
       await untilEpoch(world, epoch);
@@ -332,7 +320,6 @@ describe("costs and effects of an epoch", () => {
   test("an idle network changes its epoch with at most 20 n² messages", async () => {
     const world = new EpochWorld(82);
     await world.boot();
-    world.startPolling(100);
     await world.run(2000);
     const before = world.frames;
     world.change({ kind: "end-epoch" });
@@ -346,7 +333,6 @@ describe("costs and effects of an epoch", () => {
   test("all writers make the same snapshot, and a late host starts from it", async () => {
     const world = new EpochWorld(83);
     await world.boot();
-    world.startPolling(100);
     for (let i = 0; i < 60; i++) {
       world.send();
       await world.run(50);
@@ -354,8 +340,8 @@ describe("costs and effects of an epoch", () => {
     world.change({ kind: "end-epoch" });
     await untilEpoch(world, 1);
     await world.run(5000);
-    const names = new Set(world.writers.map(({ state }) => readUnconfirmedSnapshot(state)?.digest));
-    assert.equal(names.size, 1);
+    const names = new Set(world.writers.map(({ state }) => readOfferedSnapshot(state)?.digest));
+    assert.ok(names.size === 1 && !names.has(undefined));
     const late = world.host("h4");
     void late.boot();
     await world.run(5000);

@@ -33,7 +33,7 @@ test(
     const jobs = sample.flatMap((seed) => [...seedsFrom(seed, 1)]);
     const { failures, seeds, misbehaviours } = await campaign({
       jobs: jobs.values(),
-      onSeed: ({ options }) => kinds.add(JSON.stringify(options)),
+      onSeed: ({ options }) => kinds.add(JSON.stringify({ ...options, stress: undefined })),
     });
     assert.deepEqual(failures.map(reportOf), []);
     assert.equal(seeds, sample.length);

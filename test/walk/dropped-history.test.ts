@@ -8,8 +8,8 @@ import { thrifty } from "../support/scope.ts";
 const main = fileURLToPath(new URL("../machine/dropped-history.js", import.meta.url));
 
 for (const [story, title] of Object.entries({
-  "replacedSources onPush": "only gossip leads it to the new writers",
-  "replacedSources onClaim": "only pushed hops lead it to the new writers",
+  "replacedSources pushes": "only gossip leads it to the new writers",
+  "replacedSources hints": "it ignores what its neighbours claim",
   staleHop: "it knows only the first of two later epochs",
   changeList: "it has the commits of its epoch, but lacks a change list",
   split: "it follows a group that split off in a later epoch",

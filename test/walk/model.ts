@@ -7,8 +7,11 @@ import type { HostFault } from "../../testing/network/index.ts";
 /** A writer that lies about shares does so at random, or only where a step scripts it. */
 export type ShareLie = "shares" | "scripted shares";
 
-/** How a faulty writer lies. With `backdate`, it puts messages into the first blocks after a pause. */
-export type Lie = HostFault | ShareLie | "backdate";
+/**
+ * How a faulty writer lies. With `backdate`, it puts messages into the first blocks after a pause. With `sources`, it lies
+ * about hops, commits and snapshots to hosts that catch up.
+ */
+export type Lie = HostFault | ShareLie | "backdate" | "sources";
 
 /** The trees that all steps share. */
 export const trees: readonly string[] = ["t0", "t1", "t2"];

@@ -3,7 +3,10 @@ import type { StepName, WalkStep } from "./steps/steps.ts";
 import type { Walk } from "./walk.ts";
 import type { Setting } from "./world.ts";
 
-type Story = Pick<Setting, "consensus" | "lie" | "writers" | "protocol" | "preferred"> & {
+type Story = Pick<
+  Setting,
+  "consensus" | "lie" | "writers" | "readers" | "protocol" | "preferred"
+> & {
   readonly says: string;
   readonly seed?: number;
   /** By default `long`. CI must take the walks that planted bugs name. */
@@ -741,6 +744,49 @@ const stories: readonly Story[] = [
     says: "a height gets no name while a file of it is erased, although its notice is lifted",
     consensus: "dag",
     steps: ["a file is taken down and erased", "a notice is lifted", "a height gets a name"],
+  },
+  {
+    says: "two readers follow each other while the only writer is away",
+    tier: "ci",
+    consensus: "dag",
+    writers: 1,
+    readers: 2,
+    steps: ["all writers are away, and readers return to them"],
+  },
+  {
+    says: "a source trickles hops and commits to hosts that return",
+    tier: "ci",
+    consensus: "dag",
+    lie: "sources",
+    steps: [
+      { name: "a host misses epochs", seed: 3 },
+      { name: "a host misses epochs", seed: 15 },
+      { name: "a host misses epochs", seed: 23 },
+    ],
+  },
+  {
+    says: "a source claims that history is gone, and has old offers, and wrong or endless pieces",
+    consensus: "pbft",
+    lie: "sources",
+    steps: [
+      "all hosts drop their history",
+      { name: "a host misses epochs", seed: 7 },
+      { name: "a host misses epochs", seed: 9 },
+      { name: "a host misses epochs", seed: 41 },
+      { name: "a host misses epochs", seed: 42 },
+      { name: "a host misses epochs", seed: 65 },
+    ],
+  },
+  {
+    says: "hosts stop inside epoch changes, and as they catch up",
+    tier: "ci",
+    consensus: "dag",
+    steps: [
+      "a host stops inside an epoch change",
+      "several writers stop inside an epoch change",
+      "all hosts drop their history",
+      { name: "a host misses epochs, and stops as it catches up", seed: 47 },
+    ],
   },
 ];
 

@@ -32,7 +32,7 @@ export function drawSwarmSteps(random: Prng, count: number): readonly WalkStep[]
 }
 
 /** The families whose steps concern one tree. */
-const { committee, accidents, applications, strangers, ...treeFamilies } = families;
+const { committee, catchingUp, accidents, applications, strangers, ...treeFamilies } = families;
 
 /**
  * Draws each step about a tree at most once, so that rare features meet too. Stopped writers are started in between. A
@@ -52,6 +52,26 @@ export function drawTourSteps(random: Prng, count: number): readonly WalkStep[] 
     .slice(0, 2 * count)
     .flatMap((name): StepName[] => [name, "start it again"])
     .flatMap((name) => drawSteps(random, 1, [name]));
+}
+
+/** The steps after which hosts are behind, and those that change what their sources have. */
+const catchUpSteps: readonly StepName[] = [
+  ...namesOf(families.catchingUp),
+  ...namesOf(families.catchingUp),
+  "publish",
+  "hosts limit their retention",
+  "replace a writer",
+  "another algorithm",
+  "upgrade the protocol",
+  "lose two writers, and refound the network",
+  "lose a disk",
+  "a quiet while",
+];
+
+/** Draws a list of such steps. They are long, so it has a third of `count`. Half of the lists first drop history. */
+export function drawCatchUpSteps(random: Prng, count: number): readonly WalkStep[] {
+  const first = drawSteps(random, random.below(2), ["all hosts drop their history"]);
+  return [...first, ...drawSteps(random, Math.ceil(count / 3), catchUpSteps)];
 }
 
 /** The steps that use secrets, or move them. */

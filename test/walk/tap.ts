@@ -14,6 +14,20 @@ export interface TapListener {
   onEvent(host: string, event: MirrorEvent): void;
 }
 
+/**
+ * A moment of an epoch change at one host. It executes the `last batch`, is `leaving` the epoch once it has the hop, is
+ * `opening` the next one, and begins its `snapshot`, which a quorum then names. A host that is far behind instead stores
+ * each `piece` of a snapshot, and is then `installing` it.
+ */
+export type EpochPoint =
+  | "last batch"
+  | "leaving"
+  | "opening"
+  | "snapshot"
+  | "snapshot named"
+  | "piece"
+  | "installing";
+
 /** Access to the inside of running hosts, for adversaries and checks. */
 export interface Tap {
   /** Replaces the listener. */
@@ -22,6 +36,8 @@ export interface Tap {
   submit(submission: Submission, writers: readonly string[]): void;
   /** Makes a writer act as if it had never paused, so that its first blocks have messages and votes. */
   hidePauses(host: string): void;
+  /** Reports the points that hosts reach, outside those hosts, until the returned function is called. */
+  watch(onPoint: (host: string, point: EpochPoint) => void): () => void;
   /** Runs work after a delay, outside all hosts, so that it survives them. */
   later(ms: number, work: () => Promise<void> | void): void;
   /** The replicated state of a running host, and its store. */

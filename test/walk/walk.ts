@@ -12,11 +12,12 @@ import { assertSecrecy } from "./secrecy.ts";
 import { assertEpochsClosed, assertIdle, assertVerdict } from "./settled.ts";
 import { disturb } from "./steps/accidents.ts";
 import { compareBucket } from "./steps/buckets.ts";
+import { drawSourceLies } from "./steps/catching-up.ts";
 import { compareEmbargoes } from "./steps/embargoes.ts";
 import { compareRegisters } from "./steps/registers.ts";
 import { silence } from "./steps/share-lies.ts";
 import { operationOf, type WalkStep } from "./steps/steps.ts";
-import { drawSecretSteps, drawSwarmSteps, drawTourSteps } from "./swarm.ts";
+import { drawCatchUpSteps, drawSecretSteps, drawSwarmSteps, drawTourSteps } from "./swarm.ts";
 import { type Ground, type Setting, World } from "./world.ts";
 
 const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;
@@ -148,6 +149,7 @@ async function takeStep(world: World, step: WalkStep): Promise<Error | undefined
   if (operation.when?.(world.model) === false) return undefined;
   const random = new Prng(step.seed);
   world.observer?.liar?.drawStrategy(new Prng(step.seed + 1));
+  drawSourceLies(world, new Prng(step.seed + 3));
   world.pool.beginStep(step.seed + 2);
   const { model } = world;
   const { epoch } = model;
@@ -196,21 +198,33 @@ export interface Walk {
   readonly steps: readonly WalkStep[];
 }
 
-/** Draws a walk. Two seeds of 16 are about threshold keys and embargoes, and three take many steps on one tree. */
+/** What a walk is about. */
+interface Theme {
+  readonly draw: (random: Prng, count: number) => readonly WalkStep[];
+  /** One in so many walks has no liar. */
+  readonly honestOneIn: number;
+  /** By default, the lie is drawn. */
+  readonly lie?: Lie;
+}
+
+/** Two seeds of 16 are about threshold keys and embargoes, two about catching up, and three take many steps on one tree. */
+function themeOf(seed: number): Theme {
+  const rest = seed % 16;
+  if (rest === 3 || rest === 4) return { draw: drawSecretSteps, honestOneIn: 3, lie: "shares" };
+  if (rest === 11 || rest === 12) return { draw: drawCatchUpSteps, honestOneIn: 4, lie: "sources" };
+  return { draw: rest >= 13 ? drawTourSteps : drawSwarmSteps, honestOneIn: 2 };
+}
+
+/** Draws a walk. */
 export function walkOf(seed: number, steps: number): Walk {
   const random = new Prng(seed);
   const consensus = ["dag", "dag", "pbft", "collector"][random.below(4)] ?? "dag";
-  const isAboutSecrets = seed % 16 === 3 || seed % 16 === 4;
+  const { draw, honestOneIn, lie: ownLie } = themeOf(seed);
   const others: readonly Lie[] =
     consensus === "dag" ? [...lies, "backdate", "backdate"] : [...lies, "reopen"];
-  const isTour = seed % 16 >= 13;
-  const isHonest = random.below(isAboutSecrets ? 3 : 2) === 0 || isTour;
-  const lie = isHonest
-    ? undefined
-    : isAboutSecrets
-      ? "shares"
-      : others[random.below(others.length)];
-  const draw = isAboutSecrets ? drawSecretSteps : isTour ? drawTourSteps : drawSwarmSteps;
+  const isTour = draw === drawTourSteps;
+  const isHonest = random.below(honestOneIn) === 0 || isTour;
+  const lie = isHonest ? undefined : (ownLie ?? others[random.below(others.length)]);
   const drawn = draw(random, steps);
   const isSmall = consensus === "dag" && lie === undefined && random.below(3) === 0;
   const protocol = random.below(4) === 0 ? protocolVersions.oldest : protocolVersions.newest;

@@ -14,6 +14,7 @@ import { MemoryBucket } from "../support/storage/memory-bucket.ts";
 import { isShareLie, type Lie, type Model, type Publisher } from "./model.ts";
 import type { Observer } from "./observer.ts";
 import { Pool } from "./pool.ts";
+import type { SourceLiar } from "./source-lies.ts";
 import type { Tap } from "./tap.ts";
 
 /** Asks a host for its status; `undefined` if it does not answer. */
@@ -30,6 +31,8 @@ export interface Setting {
   readonly lie?: Lie | undefined;
   /** Default: four. */
   readonly writers?: 1 | 3 | 4;
+  /** Default: one. */
+  readonly readers?: 1 | 2;
   /** Protocol version of the first epoch. Default: the newest. */
   readonly protocol?: number;
   /** The writer that commands try first while it is up. Default: the oldest. */
@@ -88,6 +91,10 @@ export interface Ground {
   readonly favour?: (host: string) => void;
   /** The inside of the hosts, if it can be reached here. */
   readonly tap?: Tap;
+  /** Makes a host lie to those that catch up, if that is possible here. */
+  readonly sourceLiar?: SourceLiar;
+  /** Sends SIGTERM to a host, and waits until it has stopped cleanly, if that is possible here. */
+  readonly terminate?: (host: string) => Promise<void>;
   /** Why hosts could not continue, if that is known here. */
   readonly failures?: readonly string[];
   /** Length of a quiet while, milliseconds. */
@@ -185,15 +192,18 @@ export class World {
 
   static async start(setting: Setting, ground: Ground): Promise<World> {
     const { consensus, lie, preferred, writers = 4, protocol = protocolVersions.newest } = setting;
+    const { readers = 1 } = setting;
     const directory = await mkdtemp(join(tmpdir(), "smalti-walk-"));
     // If there are primaries, the first writer is the first one in each epoch.
     const liar = consensus === "dag" ? "w1" : "w0";
-    const isHostFault = lie !== undefined && !isShareLie(lie) && lie !== "backdate";
+    const isHostFault =
+      lie !== undefined && !isShareLie(lie) && lie !== "backdate" && lie !== "sources";
     const liars = isHostFault ? { [liar]: lie } : {};
     if (lie === "backdate") ground.tap?.hidePauses(liar);
+    if (lie === "sources") ground.sourceLiar?.appoint(liar, setting.seed);
     // These attacks are races: for each view, and for the clients' messages.
     if (lie === "reopen" || lie === "backdate") ground.favour?.(liar);
-    const net = await ground.found({ writers, readers: 1, consensus, protocol, liars });
+    const net = await ground.found({ writers, readers, consensus, protocol, liars });
     const bucket = await MemoryBucket.open();
     const lying = { liars: new Set(lie === undefined ? [] : [liar]), lie };
     const publishers: [Publisher, ...Publisher[]] = [await publisherIn(net.publisherKey)];
@@ -204,7 +214,7 @@ export class World {
     const world = new World({ net, bucket, publishers, preferred, ...lying }, directory, ground);
     world.pool.hasOneTree = setting.hasOneTree === true;
     const rules = `--protocol ${protocol} --embargoes --joint-keys`;
-    world.typed.push(`smalti testnet --writers ${writers} --readers 1 ${rules}`);
+    world.typed.push(`smalti testnet --writers ${writers} --readers ${readers} ${rules}`);
     if (isHostFault) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
     else if (lie !== undefined) world.typed.push(`# ${liar} lies: ${lie}`);
     return world;

@@ -1,9 +1,12 @@
 import {
   createSignatures,
+  Lines,
   Scheduler,
   SimBlobStore,
   SimDisk,
+  SimHttp,
   SimStateStore,
+  SimSync,
 } from "../../sim/index.ts";
 import { type DelegatedEffect, HostLoop, type LoopClock } from "../../src/app/host/loop/index.ts";
 import { type HostStore, openHostStore } from "../../src/app/host/store/index.ts";
@@ -35,6 +38,17 @@ export interface Candidate {
     readonly c: number;
     readonly k: number;
   };
+}
+
+const networks = new WeakMap<ConformanceNet, SimHttp>();
+
+/** Returns the HTTP over which the writers of a network catch up. `isLost` does not affect it. */
+function httpOf(net: ConformanceNet): SimHttp {
+  const { scheduler } = net;
+  const paths = { delayMs: () => 20, isCut: () => false };
+  const http = networks.get(net) ?? new SimHttp({ scheduler, lines: new Lines(scheduler), paths });
+  networks.set(net, http);
+  return http;
 }
 
 /** Base class of writers and readers: a simulated disk with the real store on it. */
@@ -89,6 +103,7 @@ export class ConformanceWriter extends ConformanceHost {
   readonly author: Author;
   #host: WriterHost | undefined;
   #loop: HostLoop | undefined;
+  #sync: SimSync | undefined;
 
   constructor(net: ConformanceNet, author: Author) {
     super(net);
@@ -136,11 +151,37 @@ export class ConformanceWriter extends ConformanceHost {
     });
     this.#loop.push({ type: "start" });
     this.net.connect(this);
+    this.#startSync(store, this.#host);
+  }
+
+  #startSync(store: HostStore, machine: WriterHost): void {
+    const { network, signatures, failed } = this.net;
+    const id = `w${this.author}`;
+    const fail = (error: unknown): void => void failed.push(error);
+    this.#sync = new SimSync({
+      id,
+      nodeKey: signatures.signer(`${id} node`).publicKey,
+      http: httpOf(this.net),
+      clock: this.clock,
+      verifier: signatures.verifier,
+      seed: this.author,
+      head: () => undefined,
+      onUnreadable: fail,
+      fatal: fail,
+    });
+    this.#sync.enter({
+      network,
+      store,
+      machine,
+      push: (input) => this.push(input),
+      isWriter: true,
+    });
   }
 
   /** Ends the process. A power cut also loses what was not synced. */
   crash(cause: "kill" | "power"): void {
     this.life++;
+    this.#sync?.stop();
     void this.#loop?.stop();
     this.#loop = undefined;
     this.#host = undefined;
@@ -188,7 +229,7 @@ export class ConformanceWriter extends ConformanceHost {
       case "evidence":
         return void this.net.accused.push(effect.verdict.detail);
       default:
-        return;
+        return this.#sync?.onEffect(effect);
     }
   }
 }

@@ -31,6 +31,7 @@ interface Options {
   readonly seed: number;
   readonly epochs?: true;
   readonly registers?: true;
+  readonly stress?: true;
   readonly scenario?: "flp";
   readonly consensus?: ConsensusName;
   readonly protocol?: number;
@@ -56,6 +57,7 @@ const seededOptions = [
   "fault",
   "off",
   "storm",
+  "stress",
   "timeline",
   "scenario",
 ];
@@ -122,6 +124,10 @@ export function simulateCommand(program: Command): void {
       faultFlag,
     )
     .option("--off <kinds>", `kinds of fault to disable: ${faultKinds.join(",")}`, troublesFlag)
+    .option(
+      "--stress",
+      "add slow lines, small limits, large messages, lying sources and colluding writers",
+    )
     .option("--storm <s>", "seconds of faults before the network heals (default: 25)", natural)
     .option("--timeline <file>", "draw hosts, messages, commits and faults as SVG")
     .option("--from <ms>", "start of the timeline", natural, 0)
@@ -181,6 +187,7 @@ function planOptions(options: Options): PlanOptions {
     readers,
     cheats,
     fault,
+    stress,
   } = options;
   const applicable = adversariesAgainst(consensus ?? "dag");
   if (adversary !== undefined && !applicable.some((name) => name === adversary))
@@ -189,7 +196,7 @@ function planOptions(options: Options): PlanOptions {
       `--adversary takes one of ${applicable.join(", ")} against ${consensus ?? "dag"}, not ${adversary}`,
     );
   const stormMs = storm === undefined ? undefined : storm * 1000;
-  const given = { consensus, protocol, n, adversary, off, readers, cheats, fault, stormMs };
+  const given = { consensus, protocol, n, adversary, off, readers, cheats, fault, stormMs, stress };
   return Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
 }
 
@@ -312,7 +319,13 @@ function printOutcome(outcome: Outcome, timeline: Timeline): void {
       ],
     ],
   );
-  if (outcome.failure === undefined)
+  if (outcome.expected !== undefined)
+    printLine(
+      pc.yellow(
+        `an open fault of this algorithm, ${outcome.expected.fault}: ${outcome.expected.failure}`,
+      ),
+    );
+  else if (outcome.failure === undefined)
     printLine(
       pc.green(
         "all invariants held, and the hosts converged and made progress once the network had healed",

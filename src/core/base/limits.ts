@@ -233,7 +233,7 @@ export const limits = {
   requestBytesMax: 1_048_576,
   /** Body of one append request of the broadcast, in bytes. A larger one is refused with 413. */
   appendBytesMax: 262_144,
-  /** Open HTTP connections. The listener closes further ones. */
+  /** Open HTTP connections. The listener closes further ones. A writer keeps 16 of them for each other writer. */
   httpConnectionsMax: 4096,
   /** Long-poll requests of one kind (follow, head, receipt, tail). One more ends the oldest of the busiest origin. */
   httpWaitersMax: 1024,

@@ -1,5 +1,6 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
 import { Fetcher, type RetryMs } from "./fetcher.ts";
+import { RangeWait } from "./range-wait.ts";
 import { RequestWindows } from "./request-windows.ts";
 
 /** Minimum time until the next check for missing records, milliseconds. */
@@ -24,6 +25,7 @@ export class BlockSynchroniser<Name> {
   /** Peer → how many broadcast requests it has responded to, or that a lost link has voided. Bound: one counter per writer. */
   readonly #broadcastResponses = new Map<Author, number>();
   readonly windows: RequestWindows;
+  readonly rangeWait: RangeWait = new RangeWait();
   #isDirty = false;
 
   /**
@@ -87,6 +89,8 @@ export class BlockSynchroniser<Name> {
     const names = new Map(missing.map((name) => [this.#keyOf(name), name]));
     for (const key of this.#referrers.keys()) if (!names.has(key)) this.#referrers.delete(key);
     assert(this.#referrers.size <= names.size, "only missing records have a source");
+    this.#isDirty = nowMs < this.rangeWait.untilMs;
+    if (this.#isDirty) return [];
     const items = [...names].map(([key, name], rank) => ({
       key,
       rank,
@@ -137,6 +141,7 @@ export class BlockSynchroniser<Name> {
 
   /** When to call {@link requests} again; `undefined` if nothing is missing. */
   wakeAtMs(nowMs: number): number | undefined {
+    if (nowMs < this.rangeWait.untilMs) return this.rangeWait.untilMs;
     const dueMs = this.#fetcher.nextAtMs;
     return dueMs === undefined ? undefined : Math.max(dueMs, nowMs + minWaitMs);
   }

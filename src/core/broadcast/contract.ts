@@ -36,8 +36,6 @@ export interface BroadcastOptions {
   readonly neighbours?: () => readonly string[];
   /** False for a source that must not be contacted any more. */
   readonly isTrusted?: (source: string) => boolean;
-  /** Called when the followed sources withheld commits. The host should look for other neighbours. */
-  readonly onWithheld?: () => void;
   readonly random: Prng;
   /** The maximum number of sources to follow at a time. Readers use f + 1, so f faulty sources cannot stall them. */
   readonly followedMax: number;
@@ -46,7 +44,7 @@ export interface BroadcastOptions {
 /**
  * Decides from which sources a host gets new commits, and how. It is replaceable, and does no I/O: its host sends the
  * requests that are {@link due}, verifies the responses, and reports each result. So an implementation can delay
- * commits, but never alter them.
+ * commits, but never alter them. `core/sync` limits that delay.
  */
 export interface Broadcast {
   /** The followed sources. The first one sends new commits; the others only announce them. */
@@ -55,8 +53,10 @@ export interface Broadcast {
   onProgress(progress: Progress): void;
   /** Reports an unauthenticated claim that a source has `progress`. */
   onClaim(source: string, progress: Progress, nowMs: number): void;
-  /** Returns the requests to send now. The host reports the result of each with {@link onResult}. */
-  due(nowMs: number): readonly SourceRequest[];
+  /** Reports that a source which this host has polled before was the first to deliver something, outside a poll. */
+  onDelivered?(source: string): void;
+  /** Returns the requests to send now, but none to a busy source. The host reports each result with {@link onResult}. */
+  due(nowMs: number, isBusy?: (source: string) => boolean): readonly SourceRequest[];
   /** When to call {@link due} again if nothing happens before, milliseconds. */
   wakeMs(nowMs: number): number;
   /** Reports the result of a request. */

@@ -2,7 +2,7 @@
  * Dissemination: state machines that decide what to send to, or request from, which peer. They do no I/O.
  *
  * Among writers, for every consensus algorithm: `frame-relay.ts` (broadcast through relays), `block-synchroniser.ts`
- * (missing records), `state-transfer.ts` (catch-up of a lagging writer) and `anti-entropy.ts`.
+ * (missing records) and `anti-entropy.ts`.
  * For readers: `plumtree-broadcast.ts` chooses the sources to follow, behind `contract.ts`, which is the file to read
  * first. `gossip.ts`, `peer-view.ts` and `mirror-record.ts` discover other hosts, and `follower-slots.ts` bounds the
  * followers. For content: `rarest-first.ts` and `super-seeder.ts`.
@@ -38,5 +38,4 @@ export {
   type RelayedFrame,
   type RelayMessage,
 } from "./relay-messages.ts";
-export { StateTransfer } from "./state-transfer.ts";
 export { SuperSeeder } from "./super-seeder.ts";

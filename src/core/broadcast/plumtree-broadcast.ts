@@ -8,17 +8,11 @@ const graftMs = 300;
 const avoidMs = { empty: 1000, silent: 1000, full: 60_000, invalid: 60_000 };
 /** Time until the bootstrap peers are tried again after one had no free follower slot, milliseconds. It doubles every time. */
 const bootstrapFullBackoff = { firstMs: 600_000, maxMs: 86_400_000 };
-/** Age of the newest lease at which this host polls the writers directly, milliseconds. */
-const staleMs = 150_000;
-/** Time between two such requests, milliseconds. It doubles while the lease stays stale. */
-const bootstrapPollBackoff = { firstMs: 5000, maxMs: 60_000 };
 /** Limit on pending announcements, each from a different source. */
 const announcedMax = 16;
 
 interface OpenRequest extends SourceRequest {
   readonly sinceMs: number;
-  /** Whether it was sent because the newest lease was stale. */
-  readonly wasStale: boolean;
 }
 
 interface Announcement {
@@ -36,14 +30,12 @@ export class PlumtreeBroadcast implements Broadcast {
   readonly #bootstrapPeers: readonly string[];
   readonly #neighbours: () => readonly string[];
   readonly #isTrusted: (source: string) => boolean;
-  readonly #onWithheld: () => void;
   readonly #random: Prng;
   readonly #followedMax: number;
-  /** For all times below except {@link #sinceMs}, because the wall clock may be adjusted. */
   readonly #time = new MonotonicClock();
   /**
    * Source → its request in flight. Bound: one per source: 2 × `followedMax` long polls, and the short requests for
-   * announcements and stale leases.
+   * announcements.
    */
   readonly #inFlight = new Map<string, OpenRequest>();
   /** Bound: the sources that were contacted recently; each is removed after a minute at most. */
@@ -56,16 +48,12 @@ export class PlumtreeBroadcast implements Broadcast {
    */
   #followed: readonly string[] = [];
   #progress = noProgress;
-  /** When this host began to follow, milliseconds. */
-  #sinceMs: number | undefined;
   readonly #bootstrapFull = { untilMs: 0, backoff: new Backoff(bootstrapFullBackoff) };
-  readonly #bootstrapPoll = { dueMs: 0, backoff: new Backoff(bootstrapPollBackoff) };
 
   constructor(options: BroadcastOptions) {
     this.#bootstrapPeers = options.bootstrapPeers;
     this.#neighbours = options.neighbours ?? (() => []);
     this.#isTrusted = options.isTrusted ?? (() => true);
-    this.#onWithheld = options.onWithheld ?? (() => undefined);
     this.#random = options.random;
     this.#followedMax = options.followedMax;
   }
@@ -85,12 +73,6 @@ export class PlumtreeBroadcast implements Broadcast {
     );
   }
 
-  /** Whether the newest lease is so old that the followed sources may be withholding commits. */
-  isStale(nowMs: number): boolean {
-    this.#sinceMs = Math.min(this.#sinceMs ?? nowMs, nowMs);
-    return nowMs > Math.max(this.#progress.leaseS * 1000, this.#sinceMs) + staleMs;
-  }
-
   onProgress(progress: Progress): void {
     this.#progress = progress;
     for (const [source, announcement] of this.#announcements)
@@ -107,20 +89,22 @@ export class PlumtreeBroadcast implements Broadcast {
       this.#announce(source, progress, this.#time.read(nowMs));
   }
 
+  /** Readers that follow only one another, as after an outage of the writers, leave that cycle this way. */
+  onDelivered(source: string): void {
+    this.#follow(source, "first");
+  }
+
   #announce(source: string, progress: Progress, monotonicMs: number): void {
     const isKnown = this.#announcements.has(source) || this.#announcements.size >= announcedMax;
     if (isKnown || !isAhead(progress, this.#progress)) return;
     this.#announcements.set(source, { progress, dueMs: monotonicMs + graftMs });
   }
 
-  due(nowMs: number): readonly SourceRequest[] {
+  due(nowMs: number, isBusy: (source: string) => boolean = () => false): readonly SourceRequest[] {
     const monotonicMs = this.#time.read(nowMs);
-    const requests = [
-      ...this.#grafts(monotonicMs),
-      ...this.#pollBootstrapPeer(monotonicMs, this.isStale(nowMs)),
-    ];
+    const requests = [...this.#grafts(monotonicMs, isBusy)];
     for (;;) {
-      const source = this.#choose(monotonicMs);
+      const source = this.#choose(monotonicMs, isBusy);
       // The source that delivered last gets the next request at once, even while others hold a request open.
       const isNeeded = source === this.#followed[0] && this.#longPolls < 2 * this.#followedMax;
       if (source === undefined || !(isNeeded || this.#longPolls < this.#followedMax)) break;
@@ -136,24 +120,20 @@ export class PlumtreeBroadcast implements Broadcast {
     const monotonicMs = this.#time.read(nowMs);
     const times = [...this.#announcements.values()].map(({ dueMs }) => dueMs);
     if (this.#longPolls < this.#followedMax) times.push(...this.#avoidUntilMs.values());
-    if (this.isStale(nowMs)) times.push(this.#bootstrapPoll.dueMs);
     return this.#time.toCaller(
       Math.min(monotonicMs + 60_000, ...times.filter((ms) => ms > monotonicMs)),
     );
   }
 
   onResult({ source, mode }: SourceRequest, result: SourceResult, nowMs: number): void {
-    const { sinceMs, wasStale } = defined(this.#inFlight.get(source), "the request of a result");
+    const { sinceMs } = defined(this.#inFlight.get(source), "the request of a result");
     this.#inFlight.delete(source);
     const monotonicMs = this.#time.read(nowMs);
     if (typeof result === "object") {
       this.#follow(source, "last");
       return this.#announce(source, result.ahead, monotonicMs);
     }
-    if (result === "delivered") {
-      this.#follow(source, "first");
-      return wasStale ? this.#onWithheld() : undefined;
-    }
+    if (result === "delivered") return this.#follow(source, "first");
     if (result === "full" && this.#bootstrapPeers.includes(source))
       this.#backOffBootstrapPeers(monotonicMs);
     // A source that responds at once without new commits is paused. Otherwise it would keep this host busy.
@@ -187,16 +167,17 @@ export class PlumtreeBroadcast implements Broadcast {
     return [...this.#inFlight.values()].filter(({ mode }) => mode !== "now").length;
   }
 
-  #startRequest(request: SourceRequest, monotonicMs: number, wasStale = false): SourceRequest {
+  #startRequest(request: SourceRequest, monotonicMs: number): SourceRequest {
     assert(!this.#inFlight.has(request.source), "a source has one request at a time");
-    this.#inFlight.set(request.source, { ...request, sinceMs: monotonicMs, wasStale });
+    this.#inFlight.set(request.source, { ...request, sinceMs: monotonicMs });
     return request;
   }
 
   /** Requests announced commits that did not arrive in time (a graft, in Plumtree). */
-  #grafts(monotonicMs: number): readonly SourceRequest[] {
+  #grafts(monotonicMs: number, isBusy: (source: string) => boolean): readonly SourceRequest[] {
     const overdue = [...this.#announcements].filter(
-      ([source, { dueMs }]) => dueMs <= monotonicMs && !this.#inFlight.has(source),
+      ([source, { dueMs }]) =>
+        dueMs <= monotonicMs && !this.#inFlight.has(source) && !isBusy(source),
     );
     return overdue.map(([source]) => {
       this.#announcements.delete(source);
@@ -204,27 +185,13 @@ export class PlumtreeBroadcast implements Broadcast {
     });
   }
 
-  /** Polls a bootstrap peer directly while the lease is stale, since all followed sources may be Byzantine. */
-  #pollBootstrapPeer(monotonicMs: number, isStale: boolean): readonly SourceRequest[] {
-    const poll = this.#bootstrapPoll;
-    if (!isStale) poll.backoff.reset();
-    if (!isStale || poll.dueMs > monotonicMs) return [];
-    poll.dueMs = monotonicMs + poll.backoff.next() * (0.5 + this.#random.next() / 2 ** 32);
-    const candidates = this.#bootstrapPeers.filter(
-      (source) => !this.#inFlight.has(source) && this.#isTrusted(source),
-    );
-    const source = candidates[this.#random.below(candidates.length)];
-    return source === undefined
-      ? []
-      : [this.#startRequest({ source, mode: "now" }, monotonicMs, true)];
-  }
-
   /** Chooses the next source to contact: a followed one, else a bootstrap peer, else a neighbour. */
-  #choose(monotonicMs: number): string | undefined {
+  #choose(monotonicMs: number, isBusy: (source: string) => boolean): string | undefined {
     for (const [source, untilMs] of this.#avoidUntilMs)
       if (untilMs <= monotonicMs) this.#avoidUntilMs.delete(source);
     const isAvailable = (source: string): boolean =>
       !this.#inFlight.has(source) &&
+      !isBusy(source) &&
       !this.#announcements.has(source) &&
       !this.#avoidUntilMs.has(source) &&
       this.#isTrusted(source);

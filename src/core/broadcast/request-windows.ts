@@ -81,12 +81,6 @@ export class RequestWindows {
     return Math.min(slowResponse.lastsMs, this.#size * (delays.sort((a, b) => b - a)[f] ?? 0));
   }
 
-  /** The timeout that more than `f` peers need, and so an honest one. */
-  sharedTimeoutMs(f: number): number {
-    const timeouts = [...this.#windows.values()].map(({ timeoutMs }) => timeoutMs);
-    return timeouts.sort((a, b) => b - a)[f] ?? this.#timeoutMs;
-  }
-
   forget(peer: Author): void {
     this.#windows.delete(peer);
   }

@@ -38,3 +38,6 @@ export interface Submission {
   /** If set, it replaces a queued submission of the same kind that also has this flag, which is then obsolete. */
   readonly isNewest?: boolean;
 }
+
+/** Consecutive batches from a host's response, with what certifies them. Opaque, and not verified yet. */
+export type BatchRange = object;

@@ -1,6 +1,6 @@
-import type { Author, Step } from "../base/index.ts";
+import type { Author, Result, Step } from "../base/index.ts";
 import type { Value } from "../codec/index.ts";
-import type { AcceptedBatch, Submission } from "./batch.ts";
+import type { AcceptedBatch, BatchRange, Submission } from "./batch.ts";
 import type { Misbehaviour } from "./misbehaviour.ts";
 import type { Certificate, LogRecord, RecordName } from "./record.ts";
 
@@ -70,8 +70,10 @@ export type ConsensusEffect =
       readonly peer: Author;
       readonly names: readonly RecordName[];
     }
-  /** Sends the peer the certified batches after `after` from the write-ahead log ({@link Protocol.rangeFrame}). */
+  /** Sends the peer the certified batches after `after` ({@link Protocol.rangeFrame}). Releases up to 0.4.0 ask so. */
   | { readonly type: "serve-range"; readonly peer: Author; readonly after: number }
+  /** Others seem to have later batches. The host then asks for them earlier than it would anyway. */
+  | { readonly type: "lag" }
   /** The peer has completed the handshake, and receives broadcasts from now on. */
   | { readonly type: "greeted"; readonly peer: Author }
   /** A message from the peer shows that it is alive. */
@@ -101,7 +103,7 @@ export interface ConsensusVitals {
   /** Index of the last batch that at least one honest writer is known to have reached. */
   readonly quorumCommit: number;
   readonly isSigning: boolean;
-  /** The writer has just started, and peers report an order far ahead. It signs nothing until it has caught up. */
+  /** The writer has just started, and f+1 peers report an order far ahead. It signs nothing until it has caught up. */
   readonly isPaused: boolean;
   /** Set during crash recovery: the responses that this writer has, and needs, from peers about what it had signed. */
   readonly returning: { readonly answers: number; readonly needed: number } | undefined;
@@ -123,6 +125,11 @@ export interface Consensus {
    * Polled after every input to any component of the host. Requests missing data, and does whatever has become safe.
    */
   look(nowMs: number): ConsensusStep;
+  /**
+   * Verifies a range that the host has fetched, and accepts its new batches. A fault blames the source, as in
+   * `Protocol.verifyRange`. An algorithm without this method must catch up over its links.
+   */
+  stepRange?(range: BatchRange, nowMs: number): Result<ConsensusStep>;
   /** Whether a frame from a peer belongs to this algorithm. */
   isMessage(frame: Uint8Array): boolean;
   readonly progress: {

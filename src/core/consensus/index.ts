@@ -12,6 +12,7 @@ export type {
   AcceptedBatch,
   AcceptedPayload,
   BatchPoint,
+  BatchRange,
   Segment,
   Submission,
 } from "./batch.ts";
@@ -25,11 +26,11 @@ export type {
   Pace,
 } from "./contract.ts";
 export { type FaultBudget, faultsTolerated, quorumOf } from "./faults.ts";
+export { LagTimer } from "./lag-timer.ts";
 export type { Finding, Misbehaviour, MisbehaviourKind } from "./misbehaviour.ts";
 export { PayloadQueue } from "./payload-queue.ts";
 export type {
   Algorithm,
-  BatchRange,
   CertifiedBatch,
   Configuration,
   Configured,

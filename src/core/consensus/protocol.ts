@@ -1,7 +1,7 @@
 import type { Author, Digest, PublicKey, Result } from "../base/index.ts";
 import type { Shape, Value } from "../codec/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import type { AcceptedBatch, BatchPoint, Segment } from "./batch.ts";
+import type { AcceptedBatch, BatchPoint, BatchRange, Segment } from "./batch.ts";
 import type { Consensus } from "./contract.ts";
 import type { FaultBudget } from "./faults.ts";
 import type { Finding, Misbehaviour, MisbehaviourKind } from "./misbehaviour.ts";
@@ -94,9 +94,6 @@ export interface ParticipantParts {
   /** Default: no frames are relayed. */
   readonly onItsWayMs?: OnItsWay;
 }
-
-/** Consecutive batches from a host's response, with what certifies them. Opaque, and not verified yet. */
-export type BatchRange = object;
 
 /** A certified batch, with the records that store it. */
 export interface CertifiedBatch {

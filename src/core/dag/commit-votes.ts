@@ -44,11 +44,6 @@ export class CommitVotes {
     return this.#endorsedIndex;
   }
 
-  /** Largest index that any writer voted for. */
-  get claimedIndex(): number {
-    return Math.max(...this.#highest);
-  }
-
   /** Number of indexes beyond the newest certificate that have votes. */
   get size(): number {
     return this.#votes.size;

@@ -1,5 +1,5 @@
-import { type Author, assert, limits } from "../base/index.ts";
-import type { BlockSynchroniser, StateTransfer } from "../broadcast/index.ts";
+import { type Author, assert, limits, ok, type Result } from "../base/index.ts";
+import type { BlockSynchroniser } from "../broadcast/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import {
   claimedRef,
@@ -41,19 +41,16 @@ const fault = (code: string, detail = ""): IntakeResult => ({ kind: "fault", cod
 export class Intake {
   readonly #context: { readonly config: DagConfig; readonly verifier: Verifier };
   readonly #dag: DagMachine;
-  readonly #stateTransfer: StateTransfer;
   readonly #synchroniser: BlockSynchroniser<Ref>;
 
   constructor(deps: {
     readonly config: DagConfig;
     readonly verifier: Verifier;
     readonly dag: DagMachine;
-    readonly stateTransfer: StateTransfer;
     readonly synchroniser: BlockSynchroniser<Ref>;
   }) {
     this.#context = deps;
     this.#dag = deps.dag;
-    this.#stateTransfer = deps.stateTransfer;
     this.#synchroniser = deps.synchroniser;
   }
 
@@ -139,23 +136,17 @@ export class Intake {
     return { kind: "misbehaviour", proof: proveEquivocation(twins) };
   }
 
-  /** Processes the response to a state-transfer request. */
-  *onRange(peer: Author, range: CommitRange, monotonicMs: number): Generator<IntakeResult> {
-    if (!this.#stateTransfer.settleRequest(peer)) return yield fault("NOT_ASKED");
+  /** Verifies the new commits of a range; `undefined` if it has none. Error codes: those of {@link verifyCommitRange}. */
+  onRange(range: CommitRange): Result<DagInput | undefined> {
     const last = this.#dag.lastCommit;
     const commits = range.commits.filter(({ commit }) => commit.index > last.index);
     // The response is empty, or this host has meanwhile made the commits that came with blocks.
-    if (commits[0]?.blocks === undefined) return this.#stateTransfer.onResponse(peer, last.index);
+    if (commits[0]?.blocks === undefined) return ok(undefined);
     const verified = verifyCommitRange({ ...range, commits }, last, this.#context);
-    if (!verified.ok) {
-      this.#stateTransfer.onResponse(peer, last.index);
-      return yield fault(verified.error.code, verified.error.detail);
-    }
+    if (!verified.ok) return verified;
     // Tips that were dropped while this host lagged are requested from now on.
     this.#synchroniser.scheduleCheck();
-    yield { kind: "input", input: { type: "certified", ...verified.value } };
-    assert(this.#dag.lastCommit.index >= last.index, "state transfer never shortens the order");
-    this.#stateTransfer.onResponse(peer, this.#dag.lastCommit.index, monotonicMs);
+    return ok({ type: "certified", ...verified.value });
   }
 }
 

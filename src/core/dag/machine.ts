@@ -134,11 +134,6 @@ export class DagMachine {
     return this.#votes.endorsedIndex;
   }
 
-  /** Highest commit index that any writer has voted for, even a faulty one. */
-  get claimedIndex(): number {
-    return this.#votes.claimedIndex;
-  }
-
   /** The newest commit with f+1 votes. */
   get certified(): CommitCertificate | undefined {
     return this.#votes.certified;

@@ -3,12 +3,15 @@ import {
   assert,
   KeyedRateLimiter,
   MonotonicClock,
+  ok,
   Prng,
+  type Result,
   StepBuilder,
   unreachable,
 } from "../base/index.ts";
 import type { Value } from "../codec/index.ts";
 import {
+  type BatchRange,
   type Consensus,
   type ConsensusEffect,
   type ConsensusInput,
@@ -23,6 +26,7 @@ import {
 import type { DagConfig, Ref } from "./block.ts";
 import { DagCertificate } from "./certificate.ts";
 import { headersValue } from "./commit-headers.ts";
+import type { CommitRange } from "./commit-range.ts";
 import { CrashRecovery } from "./crash-recovery.ts";
 import type { DagEffect, DagInput } from "./effects.ts";
 import { createHello } from "./handshake.ts";
@@ -37,6 +41,9 @@ import { vitalsOf } from "./vitals.ts";
 type Frame = Extract<ConsensusInput, { type: "message" }>;
 type Hello = Extract<DagMessage, { type: "hello" }>;
 
+/** Commits that a writer may be behind f+1 others, and still start to sign, and fetch blocks beside ranges. */
+const nearLagMax = 30;
+
 /** Rate limit per peer for small requests: each costs this host a response, or a round. */
 const smallRequestRate = { everyMs: 50, burst: 32 };
 /** Bound: these three message types. */
@@ -44,7 +51,7 @@ const smallRequestTypes: ReadonlySet<string> = new Set(["nudge", "seen", "invent
 
 /**
  * One writer's instance of the DAG. Connects the consensus state machine to the messages between writers, to the
- * requests for missing blocks and commits, and to crash recovery.
+ * requests for missing blocks, and to crash recovery.
  */
 export class DagParticipant implements Consensus {
   readonly #config: DagConfig;
@@ -58,6 +65,8 @@ export class DagParticipant implements Consensus {
   readonly #streams = new Map<Author, Stream>();
   readonly #requestLimiter = new KeyedRateLimiter<Author>(smallRequestRate);
   readonly #handshakes: StartupHandshakes;
+  /** Peer → its last commit, as its handshake reported it. Bound: one per writer. */
+  readonly #reportedCommits = new Map<Author, number>();
   /** Whether this host is only waiting for handshakes. It accepts submissions meanwhile. */
   #isAwaitingHandshakes = false;
   #certifiedIndex = 0;
@@ -88,12 +97,11 @@ export class DagParticipant implements Consensus {
     this.#requests = new PeerRequests(new Prng(seed), config.rule.f, deps.onItsWayMs);
     this.#crashRecovery = new CrashRecovery(config.rule.parentQuorum, !deps.maySign);
     this.#handshakes = new StartupHandshakes(config.keys.length, config.rule.parentQuorum);
-    const { stateTransfer, synchroniser } = this.#requests;
+    const { synchroniser } = this.#requests;
     this.#intake = new Intake({
       config,
       verifier,
       dag: this.#dag,
-      stateTransfer,
       synchroniser,
     });
   }
@@ -145,6 +153,20 @@ export class DagParticipant implements Consensus {
     this.#reportCertificate();
     this.#assertInvariants();
     return this.#step;
+  }
+
+  stepRange(range: BatchRange, nowMs: number): Result<ConsensusStep> {
+    this.#step = new StepBuilder();
+    const input = this.#intake.onRange(range as CommitRange);
+    if (!input.ok) return input;
+    if (input.value !== undefined) {
+      this.#requests.onInput(input.value, this.#time.read(nowMs));
+      this.#stepDag(input.value, nowMs);
+      this.#requests.synchroniser.rangeWait.onRange(this.#time.read(nowMs));
+    }
+    this.#reportCertificate();
+    this.#assertInvariants();
+    return ok(this.#step);
   }
 
   /** Requests what is missing, and resumes signing once that is safe. */
@@ -284,10 +306,8 @@ export class DagParticipant implements Consensus {
         return this.#stepDag({ type: "inventory", refs: message.refs, from: peer }, nowMs);
       case "sync":
         return void this.#step.effects.push({ type: "serve-range", peer, after: message.after });
-      case "range": {
-        const results = this.#intake.onRange(peer, message.range, this.#time.read(nowMs));
-        return this.#applyAll(peer, results, nowMs);
-      }
+      case "range":
+        return this.#fault(peer, "NOT_ASKED");
       default:
         return unreachable(message);
     }
@@ -308,7 +328,8 @@ export class DagParticipant implements Consensus {
     if (stream.hasHandshake) return this.#fault(peer, "SECOND_HELLO");
     stream.hasHandshake = true;
     this.#requests.synchroniser.scheduleCheck();
-    this.#requests.stateTransfer.hint(peer, hello.lastCommit);
+    this.#reportedCommits.set(peer, hello.lastCommit);
+    if (hello.lastCommit > this.#dag.lastCommit.index) this.#step.effects.push({ type: "lag" });
     this.#checkOwnBlocks(peer, hello, nowMs);
     this.#handshakes.onHandshake(peer);
     this.#updatePause(nowMs);
@@ -317,16 +338,20 @@ export class DagParticipant implements Consensus {
     this.#step.effects.push({ type: "greeted", peer });
   }
 
+  /** Whether f+1 writers, and so an honest one, are far ahead. */
+  get #isFarBehind(): boolean {
+    const reported = [...this.#reportedCommits.values()].sort((a, b) => b - a);
+    const honest = Math.max(this.#dag.endorsedIndex, reported[this.#config.rule.f] ?? 0);
+    return honest > this.#dag.lastCommit.index + nearLagMax;
+  }
+
   /**
    * Pauses signing while the disk may be an old copy: this host has not signed since its start, and it is still waiting
-   * for handshakes, or is far behind its peers.
+   * for handshakes, or is far behind an honest writer.
    */
   #updatePause(nowMs: number): void {
     if (this.#hasSigned && !this.#dag.isPaused) return;
-    const [{ stateTransfer }, { index }] = [this.#requests, this.#dag.lastCommit];
-    // No writer gets far ahead of a quorum, whatever it claims or sends.
-    const isWithQuorum = stateTransfer.peersNear(index) + 1 >= this.#config.rule.parentQuorum;
-    const isBehind = !isWithQuorum && stateTransfer.isFarBehind(index);
+    const isBehind = this.#isFarBehind;
     this.#isAwaitingHandshakes = !this.#handshakes.isOver(this.#time.read(nowMs)) && !isBehind;
     const isPaused = !this.#hasSigned && (this.#isAwaitingHandshakes || isBehind);
     if (isPaused !== this.#dag.isPaused) this.#stepDag({ type: "pause", isPaused }, nowMs);
@@ -365,8 +390,10 @@ export class DagParticipant implements Consensus {
   }
 
   #sendRequests(monotonicMs: number): void {
+    this.#requests.synchroniser.rangeWait.observe({ isBehind: this.#isFarBehind }, monotonicMs);
     const due = this.#requests.poll(this.#dag, this.#reachable, monotonicMs);
     for (const { peer, message } of due.requests) this.#send(peer, message);
+    if (due.isLagging) this.#step.effects.push({ type: "lag" });
     for (const atMs of due.wakesAtMs)
       if (Number.isFinite(atMs))
         this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(atMs) });

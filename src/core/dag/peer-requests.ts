@@ -1,11 +1,14 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
-import { AntiEntropy, BlockSynchroniser, StateTransfer } from "../broadcast/index.ts";
-import type { OnItsWay } from "../consensus/index.ts";
+import { AntiEntropy, BlockSynchroniser } from "../broadcast/index.ts";
+import { LagTimer, type OnItsWay } from "../consensus/index.ts";
 import { type Ref, refKey } from "./block.ts";
 import type { DagInput } from "./effects.ts";
 import type { DagMachine } from "./machine.ts";
 import type { DagMessage } from "./messages.ts";
 import { PushGrace } from "./push-grace.ts";
+
+/** Time that live blocks have to make a commit for which f+1 writers have voted, milliseconds. */
+const lagGraceMs = 500;
 
 interface PeerRequest {
   readonly peer: Author;
@@ -17,10 +20,10 @@ assert(
   "an inventory can hold a round of all writers",
 );
 
-/** Decides what a writer requests from which peer: missing blocks, commits for catch-up, and inventories. */
+/** Decides what a writer requests from which peer: missing blocks and inventories. It also notices a lag. */
 export class PeerRequests {
   readonly synchroniser: BlockSynchroniser<Ref>;
-  readonly stateTransfer: StateTransfer;
+  readonly #lag = new LagTimer(lagGraceMs);
   readonly antiEntropy: AntiEntropy = new AntiEntropy();
   readonly #pushGrace = new PushGrace();
   readonly #f: number;
@@ -30,8 +33,6 @@ export class PeerRequests {
   readonly #progress = { index: 0, liveMs: Number.NEGATIVE_INFINITY };
   /** Peer → the round at which the next page of its inventory starts. Bound: one per writer. */
   readonly #nextPages = new Map<Author, number>();
-  /** The last commit at a stall, until a peer was asked for later ones. A single honest writer may have their certificate. */
-  #stalledIndex: number | undefined;
 
   constructor(random: Prng, f: number, inTransitMs: OnItsWay = () => 0) {
     this.#f = f;
@@ -44,7 +45,6 @@ export class PeerRequests {
           this.#pushGrace.mayArrive(ref) ? this.#queueingMs : 0,
         ),
     });
-    this.stateTransfer = new StateTransfer(random, undefined, f);
   }
 
   /** Records an input, before the state machine takes it. */
@@ -65,7 +65,6 @@ export class PeerRequests {
   /** Forgets the open requests to a peer, because its link is gone. */
   forget(peer: Author): void {
     this.synchroniser.forget(peer);
-    this.stateTransfer.forget(peer);
     this.antiEntropy.forget(peer);
     this.#nextPages.delete(peer);
     this.#pushGrace.forget(peer);
@@ -76,23 +75,28 @@ export class PeerRequests {
     dag: DagMachine,
     reachable: ReadonlySet<Author>,
     monotonicMs: number,
-  ): { readonly requests: readonly PeerRequest[]; readonly wakesAtMs: readonly number[] } {
+  ): {
+    readonly requests: readonly PeerRequest[];
+    readonly isLagging: boolean;
+    readonly wakesAtMs: readonly number[];
+  } {
     this.synchroniser.windows.advance(monotonicMs);
     this.#queueingMs = this.synchroniser.windows.queueingMs(this.#f);
     const requests = [
       ...this.#blockRequests(dag, reachable, monotonicMs),
-      ...this.#commitRequests(dag, reachable, monotonicMs),
       ...this.#inventoryRequests(dag, reachable, monotonicMs),
     ];
     assert(
       requests.every(({ peer }) => reachable.has(peer)),
       "requests go only to reachable peers",
     );
+    const isLagging = this.#isLagging(dag, monotonicMs);
     // Repeated at every step: the loop keeps only the earliest wake-up, which may be another component's.
-    const wakeTimes = [this.synchroniser, this.stateTransfer, this.antiEntropy].map((component) =>
+    const wakeTimes = [this.synchroniser, this.antiEntropy].map((component) =>
       component.wakeAtMs(monotonicMs),
     );
-    return { requests, wakesAtMs: wakeTimes.filter((atMs) => atMs !== undefined) };
+    const wakesAtMs = [...wakeTimes, this.#lag.wakeAtMs].filter((atMs) => atMs !== undefined);
+    return { requests, isLagging, wakesAtMs };
   }
 
   #blockRequests(
@@ -109,25 +113,11 @@ export class PeerRequests {
       .map(({ peer, names }) => ({ peer, message: { type: "fetch", refs: names } }));
   }
 
-  #commitRequests(
-    dag: DagMachine,
-    reachable: ReadonlySet<Author>,
-    monotonicMs: number,
-  ): PeerRequest[] {
-    const lastIndex = dag.lastCommit.index;
-    const isProbing = this.#stalledIndex === lastIndex && dag.claimedIndex > lastIndex;
-    const endorsedIndex = Math.max(dag.endorsedIndex, isProbing ? lastIndex + 1 : 0);
+  #isLagging({ lastCommit: { index }, endorsedIndex }: DagMachine, monotonicMs: number): boolean {
     const progress = this.#progress;
-    if (lastIndex > progress.index) [progress.index, progress.liveMs] = [lastIndex, monotonicMs];
-    const sources =
-      monotonicMs < progress.liveMs + this.#queueingMs ? new Set<Author>() : reachable;
-    const peer = this.stateTransfer.next(
-      { lastIndex, endorsedIndex, reachable: sources },
-      monotonicMs,
-    );
-    if (peer === undefined) return [];
-    this.#stalledIndex = undefined;
-    return [{ peer, message: { type: "sync", after: lastIndex } }];
+    if (index > progress.index) [progress.index, progress.liveMs] = [index, monotonicMs];
+    const isDue = this.#lag.poll({ index, others: endorsedIndex }, monotonicMs);
+    return isDue && monotonicMs >= progress.liveMs + this.#queueingMs;
   }
 
   /**
@@ -148,7 +138,6 @@ export class PeerRequests {
     const state = { lastCommit: lastCommit.index, isWanted, reachable: ready };
     const peer = this.antiEntropy.next(state, monotonicMs);
     if (peer === undefined) return [];
-    this.#stalledIndex = lastCommit.index;
     const fromRound = Math.max(dag.horizon, this.#nextPages.get(peer) ?? 0);
     return [{ peer, message: { type: "inventory-wanted", fromRound } }];
   }

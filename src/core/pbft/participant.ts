@@ -4,19 +4,22 @@ import {
   type Digest,
   KeyedRateLimiter,
   MonotonicClock,
+  ok,
   Prng,
   type Result,
   StepBuilder,
   unreachable,
 } from "../base/index.ts";
-import { BlockSynchroniser, StateTransfer } from "../broadcast/index.ts";
+import { BlockSynchroniser } from "../broadcast/index.ts";
 import {
+  type BatchRange,
   type Consensus,
   type ConsensusEffect,
   type ConsensusInput,
   type ConsensusRecord,
   type ConsensusStep,
   type ConsensusVitals,
+  LagTimer,
   type ParticipantParts,
   type RecordName,
   recordKey,
@@ -37,6 +40,7 @@ import {
   type SenderStatus,
 } from "./messages.ts";
 import { NetworkTime } from "./network-time.ts";
+import type { BatchChain } from "./range.ts";
 import { proposedRecord, requestRecord } from "./records.ts";
 import { RequestRepeater } from "./request-repeater.ts";
 import { verifyTip } from "./view-change.ts";
@@ -54,7 +58,7 @@ const toFault = (result: Result<unknown>): MessageFault => (result.ok ? undefine
 const nudgeRate = { everyMs: 1000, burst: 8 };
 
 /** Time that peers have to deliver data before it is requested, and time until another peer is tried, milliseconds. */
-const fetchTiming = { graceMs: 50, retryMs: 250 };
+const fetchTiming = { graceMs: 50, retryMs: { first: 250, longest: 4000 } };
 
 /**
  * One writer's instance of PBFT: exchanges messages, requests missing data, and starts a view change when a view fails.
@@ -70,7 +74,7 @@ export class PbftParticipant implements Consensus {
   readonly #timer: ViewTimer;
   readonly #repeater: RequestRepeater;
   readonly #synchroniser: BlockSynchroniser<RecordName>;
-  readonly #stateTransfer: StateTransfer;
+  readonly #lag = new LagTimer(fetchTiming.graceMs);
   readonly #nudgeLimiter = new KeyedRateLimiter<Author>(nudgeRate);
   /**
    * Linked peer → last batch that it reports as accepted; `undefined` before its hello. Bound: one per writer; a lost
@@ -95,12 +99,8 @@ export class PbftParticipant implements Consensus {
     const { graceMs, retryMs } = fetchTiming;
     this.#synchroniser = new BlockSynchroniser(random, recordKey, {
       graceMs: () => Math.max(graceMs, deps.onItsWayMs?.() ?? 0),
-      // A view waits for missing records, and nothing else would deliver them, so there is no backoff.
-      retryMs: { first: retryMs, longest: retryMs },
+      retryMs,
     });
-    // A peer votes to commit before it has accepted the batch, so an honest one may have nothing to send yet.
-    const policy = { timeoutMs: graceMs, responseTimeoutMs: retryMs, isForgiving: true };
-    this.#stateTransfer = new StateTransfer(random, policy);
     const { author: self, sign, verifier, records, guard, logsCertificates = false } = deps;
     const agreementDeps = { config, self, sign, verifier, records, guard, logsCertificates };
     this.#agreement = new Agreement({ ...agreementDeps, mayVote: false }, this.#createOutput());
@@ -133,17 +133,24 @@ export class PbftParticipant implements Consensus {
   }
 
   get vitals(): ConsensusVitals {
-    const reported = [...this.#peers.values()]
-      .map((accepted) => accepted ?? 0)
-      .sort((a, b) => b - a);
     const returning = this.#recovery.isRecovering ? this.#recovery.progress : undefined;
     // A host that still waits for handshakes accepts submissions, and will vote in a moment.
     const isSigning = !this.#recovery.isRecovering && !this.#hasLeft;
     return vitalsOf(this.#agreement, {
-      quorumCommit: reported[this.#config.f],
+      quorumCommit: this.#quorumCommit,
       returning,
       isSigning,
     });
+  }
+
+  /** The last batch that f+1 peers report as accepted, and so an honest one; `undefined` with fewer peers. */
+  get #quorumCommit(): number | undefined {
+    const reported = [...this.#peers.values()].map((accepted) => accepted ?? 0);
+    return reported.sort((a, b) => b - a)[this.#config.f];
+  }
+
+  get #lagBatches(): number {
+    return (this.#quorumCommit ?? 0) - this.#agreement.chain.accepted.index;
   }
 
   isMessage(frame: Uint8Array): boolean {
@@ -159,6 +166,19 @@ export class PbftParticipant implements Consensus {
     this.#advance(nowMs);
     this.#assertInvariants();
     return this.#step;
+  }
+
+  stepRange(range: BatchRange, nowMs: number): Result<ConsensusStep> {
+    this.#step = new StepBuilder();
+    const monotonicMs = this.#clock.read(nowMs);
+    const received = receiveRange(this.#agreement, range as BatchChain, this.#verifyContext);
+    if (!received.ok) return received;
+    if (received.value) this.#synchroniser.rangeWait.onRange(monotonicMs);
+    // While it lagged, this host ignored messages about later batches: peers send them again.
+    if (received.value && this.#lagBatches <= 0) this.#broadcast({ type: "nudge", until: 0 });
+    this.#advance(nowMs);
+    this.#assertInvariants();
+    return ok(this.#step);
   }
 
   look(nowMs: number): ConsensusStep {
@@ -197,12 +217,10 @@ export class PbftParticipant implements Consensus {
     switch (input.type) {
       case "peer-up":
         this.#peers.set(input.peer, undefined);
-        this.#stateTransfer.forget(input.peer);
         return this.#sendHello(input.peer);
       case "peer-down":
       case "peer-refused":
         this.#time.forget(input.peer);
-        this.#stateTransfer.forget(input.peer);
         return void this.#peers.delete(input.peer);
       case "message":
         return this.#onFrame(input.peer, input.frame, nowMs);
@@ -361,7 +379,7 @@ export class PbftParticipant implements Consensus {
         this.#step.effects.push({ type: "serve-range", peer, after: message.after });
         return undefined;
       case "range":
-        return this.#onRange(peer, message);
+        return { code: "NOT_ASKED" };
       case "nudge":
         return this.#onNudge(peer, message.until);
       default:
@@ -411,17 +429,6 @@ export class PbftParticipant implements Consensus {
     this.#agreement.mayVote = false;
   }
 
-  #onRange(peer: Author, { range }: MessageOf<"range">): MessageFault {
-    const received = receiveRange(this.#agreement, range, this.#verifyContext);
-    if (!received.ok) return received.error;
-    if (!received.value) return undefined;
-    this.#stateTransfer.onResponse(peer, this.#agreement.chain.accepted.index);
-    // While it lagged, this host ignored messages about later batches: peers send them again.
-    if ((this.#peers.get(peer) ?? 0) <= this.#agreement.chain.accepted.index)
-      this.#broadcast({ type: "nudge", until: 0 });
-    return undefined;
-  }
-
   #onNudge(peer: Author, until: number): undefined {
     if (!this.#nudgeLimiter.take(peer, this.#clock.latestMs))
       return void this.#step.effects.push({ type: "dropped", code: "TOO_OFTEN", peer });
@@ -452,26 +459,22 @@ export class PbftParticipant implements Consensus {
   #sendRequests(monotonicMs: number): void {
     const { chain, missing, votes } = this.#agreement;
     const reachable = new Set<Author>();
+    // A collector's backup that left the view learns of batches only from certificates.
+    let others = votes.committed?.index ?? 0;
     for (const [peer, accepted] of this.#peers) {
       if (accepted === undefined) continue;
       reachable.add(peer);
       // After its commit vote a peer soon accepts the batch, but in an idle network it sends no message to report that.
-      this.#stateTransfer.hint(peer, Math.max(accepted, votes.ballots.committed(peer)));
+      others = Math.max(others, accepted, votes.ballots.committed(peer));
     }
     if (reachable.size === 0) return;
+    this.#synchroniser.rangeWait.observe({ isBehind: this.#lagBatches > 1 }, monotonicMs);
     for (const { peer, names } of this.#synchroniser.requests(missing, reachable, monotonicMs))
       this.#send(peer, { type: "fetch", names });
-    const after = chain.accepted.index;
-    // A collector's backup that left the view learns of batches only from certificates.
-    const isApart = this.#config.votes === "to-the-primary" && !this.#agreement.isActive;
-    const endorsedIndex = isApart ? (votes.committed?.index ?? 0) : 0;
-    const source = this.#stateTransfer.next(
-      { lastIndex: after, endorsedIndex, reachable },
-      monotonicMs,
-    );
-    if (source !== undefined) this.#send(source, { type: "sync", after });
-    for (const component of [this.#synchroniser, this.#stateTransfer])
-      this.#wake(component.wakeAtMs(monotonicMs));
+    if (this.#lag.poll({ index: chain.accepted.index, others }, monotonicMs))
+      this.#step.effects.push({ type: "lag" });
+    this.#wake(this.#synchroniser.wakeAtMs(monotonicMs));
+    this.#wake(this.#lag.wakeAtMs);
   }
 
   #repeatRequest(monotonicMs: number): void {

@@ -26,6 +26,13 @@ export type HostInput =
   | { readonly type: "submit"; readonly ticket: number; readonly segment: Segment }
   /** This host stores every byte of these accepted updates durably. */
   | { readonly type: "held"; readonly updates: readonly Digest[] }
+  /** From an untrusted source: certified batches, and perhaps a checkpoint note. The result is `commits-processed`. */
+  | {
+      readonly type: "commits";
+      readonly source: string;
+      readonly range: BatchRange;
+      readonly note: string | undefined;
+    }
   /** Batches read back from the log, after `batches-needed`. */
   | { readonly type: "batches"; readonly batches: readonly AcceptedBatch[] }
   /** A change list that execution waited for is stored, or a paused execution may continue. */
@@ -49,17 +56,10 @@ export type HostInput =
   | { readonly type: "tick" };
 
 /** An input of a follower's state machine. */
-export type FollowerInput =
-  | { readonly type: "start" }
-  /** New commits from an untrusted source: certified batches, and perhaps a checkpoint note. */
-  | {
-      readonly type: "commits";
-      readonly source: string;
-      readonly range: BatchRange;
-      readonly note: string | undefined;
-    }
-  /** The same as for a writer. */
-  | Extract<HostInput, { type: "batches" | "changes-stored" | "tick" }>;
+export type FollowerInput = Extract<
+  HostInput,
+  { type: "start" | "commits" | "batches" | "changes-stored" | "tick" }
+>;
 
 /** A record that must be durable before any effect of its step is performed. */
 export type HostRecord =
@@ -89,12 +89,16 @@ export type HostEffect =
   | { readonly type: "mirror"; readonly event: MirrorEvent }
   /** Names the list and its length, because no state does if one batch both orders and publishes the update. */
   | { readonly type: "changes-needed"; readonly changes: ChangesRef; readonly update: Digest }
-  /** The follower processed a source's response. A fault blames the source; what preceded the fault was accepted. */
+  /** A source's response was processed. A fault blames the source; what preceded the fault was accepted. */
   | {
       readonly type: "commits-processed";
       readonly source: string;
+      /** The number of batches that were new. */
+      readonly accepted: number;
       readonly fault: Fault | undefined;
     }
+  /** Other writers seem to have later batches. */
+  | { readonly type: "lag" }
   /** Execution used up its time slice. Yield to other work, then step the state machine with `changes-here`. */
   | { readonly type: "execution-paused" }
   | { readonly type: "certified"; readonly due: DueRecord; readonly note: string }
@@ -140,6 +144,7 @@ export const canWait: Readonly<Record<HostEffect["type"], boolean>> = {
   mirror: false,
   "changes-needed": false,
   "commits-processed": false,
+  lag: true,
   "execution-paused": false,
   certified: false,
   certificate: true,
@@ -169,13 +174,14 @@ type RoleSpecificEffect =
   | "split-proposed"
   | "split"
   | "disconnect"
+  | "lag"
   | "commits-processed";
 
 /** Effects that writers and readers perform alike. */
 export type SharedEffect = Exclude<HostEffect, { type: RoleSpecificEffect | "wake" | "violation" }>;
 
 /** What a writer's state machine requires its host to do. */
-export type WriterEffect = Exclude<HostEffect, { type: "commits-processed" }>;
+export type WriterEffect = HostEffect;
 
 /** The records and effects of one step of a writer. */
 export type HostStep = Step<HostRecord, WriterEffect>;
@@ -187,6 +193,7 @@ type WriterOnly =
   | "serve-records"
   | "serve-range"
   | "disconnect"
+  | "lag"
   | "evidence"
   | "opinion"
   | "opinions-signed"

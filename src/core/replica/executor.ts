@@ -33,7 +33,12 @@ const defaultSliceWork = 1024;
  * Most batches, and bytes, that wait in memory for a change list. Further ones stay in the write-ahead log and are read
  * back.
  */
-const queueMax = { batches: 256, bytes: 32 * 1024 * 1024 };
+const queueMax = {
+  batches: 256,
+  get bytes(): number {
+    return limits.commitBytesMax;
+  },
+};
 
 /** What the executor requires its host to do, in this order. */
 export type ExecutorEffect = Extract<

@@ -160,14 +160,17 @@ export class FollowerHost {
     range,
     note,
   }: Extract<FollowerInput, { type: "commits" }>): FollowerEffect[] {
-    const accepted = this.#onRange(range);
-    if (!accepted.ok) return [{ type: "commits-processed", source, fault: accepted.error }];
+    const before = this.#last.index;
+    const executed = this.#onRange(range);
+    const accepted = this.#last.index - before;
+    if (!executed.ok)
+      return [{ type: "commits-processed", source, accepted, fault: executed.error }];
     const compared = note === undefined ? ok([]) : this.#onCheckpoint(note);
-    const effects = [...accepted.value, ...(compared.ok ? compared.value : [])];
+    const effects = [...executed.value, ...(compared.ok ? compared.value : [])];
     const fault = compared.ok || this.#isFromPreviousEpoch(note) ? undefined : compared.error;
     if (fault?.code === "STATE_DIVERGED")
       return [{ type: "violation", detail: `${source}: ${fault.detail}` }];
-    return [...effects, { type: "commits-processed", source, fault }];
+    return [...effects, { type: "commits-processed", source, accepted, fault }];
   }
 
   /** Until a new committee has certified something, honest sources offer the last checkpoint of the one before. */

@@ -77,6 +77,11 @@ export class WriterHost {
     this.#replica.stateWritten();
   }
 
+  /** Index of the last accepted batch, executed or not. */
+  get lastCommit(): number {
+    return this.#consensus.progress.lastCommit;
+  }
+
   /** For status pages and metrics. */
   get vitals(): WriterVitals {
     return collectVitals(this.#consensus.vitals, {
@@ -152,6 +157,8 @@ export class WriterHost {
         const segment = segmentOf(messageKinds.held, [encodeHeld(input.updates)]);
         return this.#stepConsensus({ type: "submit", ticket: 0, segment }, nowMs);
       }
+      case "commits":
+        return this.#onCommits(input, nowMs);
       case "batches":
         return this.#onReplicaEffects(this.#replica.acceptDeferred(input.batches, nowMs));
       case "changes-stored":
@@ -187,6 +194,20 @@ export class WriterHost {
     );
     this.#onReplicaEffects(this.#replica.start(nowMs));
     this.#stepConsensus({ type: "start" }, nowMs);
+  }
+
+  #onCommits(
+    { source, range, note }: Extract<HostInput, { type: "commits" }>,
+    nowMs: number,
+  ): void {
+    const before = this.lastCommit;
+    this.#time.read(nowMs);
+    const step = this.#consensus.stepRange?.(range, nowMs);
+    if (step?.ok === true) this.#onConsensusStep(step.value, nowMs);
+    if (note !== undefined) this.#onReplicaEffects(this.#replica.onNote(note));
+    const fault = step?.ok === false ? step.error : undefined;
+    const accepted = this.lastCommit - before;
+    this.#step.effects.push({ type: "commits-processed", source, accepted, fault });
   }
 
   #onReplicaEffects(effects: readonly ReplicaEffect[]): void {
@@ -368,6 +389,7 @@ export class WriterHost {
       case "certificate":
       case "disconnect":
       case "dropped":
+      case "lag":
       case "violation":
       case "wake":
         return void this.#step.effects.push(effect);

@@ -32,6 +32,8 @@ export interface LinkEvents {
    * `undefined` if the peer is too old to report it.
    */
   up(peer: Author, session: number, release: string | undefined): void;
+  /** A peer has proved its identity from this IP address. */
+  located?(peer: Author, ip: string): void;
   down(peer: Author, reason: string): void;
   /**
    * Delivers a received frame. Returns this peer's bytes that wait to be processed. Above `peerInboxBytesMax`, reading
@@ -326,6 +328,7 @@ export class Links {
       if (queued > limits.peerInboxBytesMax) socket.pause();
     });
     socket.once("close", () => this.#drop(link, "closed"));
+    this.#events.located?.(peer, socket.remoteAddress ?? "");
     this.#events.up(peer, link.session, release);
     return true;
   }

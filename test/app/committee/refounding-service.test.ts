@@ -4,8 +4,10 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { SimStateStore } from "../../../sim/index.ts";
-import { EpochDiscovery, RefoundingService } from "../../../src/app/host/committee/index.ts";
+import { RefoundingService } from "../../../src/app/host/committee/index.ts";
 import { readContest, readHops, storeContest } from "../../../src/app/host/store/index.ts";
+import { HopGate } from "../../../src/app/host/sync/index.ts";
+import { call } from "../../../src/app/shared/api/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { signRefounding, verifyHop } from "../../../src/core/proof/index.ts";
 import { anna, ben, lost, verifier } from "../../support/mirror/lost-network.ts";
@@ -27,12 +29,13 @@ async function hostOf(t: TestContext, alive = 0) {
   const advanceEpoch = t.mock.fn();
   const store = { state, awaitsSplit: false };
   const parts = { network, newest: network, verifier, heads: {}, store, advanceEpoch };
-  const discovery = new EpochDiscovery(parts as never);
-  const service = new RefoundingService({ ...parts, discovery } as never);
+  const ports = { clock: { nowMs: Date.now }, call };
+  const gate = new HopGate({ ...parts, ports } as never);
+  const service = new RefoundingService({ ...parts, hops: gate } as never);
   const hops = () => [...readHops(state, network, network.epoch)];
   return {
     service,
-    discovery,
+    gate,
     store,
     state,
     document,
@@ -95,14 +98,14 @@ test("an acknowledged decision of the operator is durable", async (t) => {
 });
 
 test("a host does not follow a refounding from the future", async (t) => {
-  const { discovery, document } = await hostOf(t);
+  const { gate, document } = await hostOf(t);
   const followed = [];
   for (const aheadMs of [3_600_000, 0]) {
     const wire = signRefounding({ ...document, timeMs: Date.now() + aheadMs }, [anna, ben]);
-    const from = discovery.newest;
+    const from = gate.newest;
     const to = verifyHop({ network: from, verifier }, wire);
     assert.ok(to.ok);
-    followed.push((await discovery.adopt([{ from, to: to.value, wire }])).isExtended);
+    followed.push((await gate.adopt([{ from, to: to.value, wire }])).isExtended);
   }
   assert.deepEqual(followed, [false, true]);
 });

@@ -34,7 +34,6 @@ async function offering(): Promise<{
 }> {
   const world = new EpochWorld(90);
   await world.boot();
-  world.startPolling(100);
   for (let i = 0; i < 20; i++) {
     world.send();
     await world.run(50);

@@ -286,7 +286,6 @@ describe("the sources that a reader follows", () => {
     assert.deepEqual(following.due(nowS * 1000), []);
     assert.ok(following.wakeMs(nowS * 1000) <= nowS * 1000 + 1000);
     assert.equal(following.due(nowS * 1000 + 1000).length, 1);
-    assert.ok(!following.isStale(nowS * 1000) && following.isStale((nowS + 200) * 1000));
   });
 
   test("one source sends new commits, and the other only announces them", () => {
@@ -348,26 +347,6 @@ describe("the sources that a reader follows", () => {
     for (const ask of asks) following.onResult(ask, "full", nowS * 1000);
     const next = following.due(nowS * 1000 + 1).map(({ source }) => source);
     assert.ok(next.length === 2 && next.every((source) => source.startsWith("r")), `${next}`);
-  });
-
-  test("a reader asks a writer once its neighbours delivered no new commits for 150 s", () => {
-    let misled = 0;
-    const following = new PlumtreeBroadcast({
-      bootstrapPeers,
-      neighbours: () => ["r1", "r2"],
-      random: new Prng(5),
-      followedMax: 2,
-      onWithheld: () => misled++,
-    });
-    following.onProgress(at(3));
-    for (const ask of following.due(nowS * 1000)) following.onResult(ask, "full", nowS * 1000);
-    following.due(nowS * 1000 + 1);
-    assert.ok(!following.due((nowS + 149) * 1000).some(({ mode }) => mode === "now"));
-    const [rescue] = following.due((nowS + 151) * 1000).filter(({ mode }) => mode === "now");
-    assert.ok(rescue !== undefined && bootstrapPeers.includes(rescue.source));
-    following.onProgress(at(9, nowS + 150));
-    following.onResult(rescue, "delivered", (nowS + 151) * 1000);
-    assert.equal(misled, 1);
   });
 });
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Author, Prng, Round } from "../../../src/core/base/index.ts";
-import { BlockSynchroniser, StateTransfer } from "../../../src/core/broadcast/index.ts";
+import { BlockSynchroniser } from "../../../src/core/broadcast/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import type { Ref } from "../../../src/core/dag/block.ts";
 import { PeerRequests } from "../../../src/core/dag/peer-requests.ts";
@@ -11,12 +11,6 @@ const peers = (...ids: number[]) => new Set(ids.map((id) => Author(id)));
 const seconds = Array.from({ length: 60 }, (_, i) => i);
 
 test("a peer that owes responses gets ever fewer requests, but is never given up", () => {
-  const transfer = new StateTransfer(new Prng(1));
-  const lag = { lastIndex: 0, endorsedIndex: 1000, reachable: peers(1) };
-  assert.deepEqual(
-    seconds.filter((s) => transfer.next(lag, 1000 * s) !== undefined),
-    [0, 3, 9, 21, 45],
-  );
   const blocks = new BlockSynchroniser<number>(new Prng(1), String, { windowSize: 3 });
   const isRequested = (s: number) => blocks.requests([s], peers(1), 1000 * s).length > 0;
   assert.deepEqual(seconds.filter(isRequested), [0, 1, 2, 4, 8, 16, 32]);
@@ -54,29 +48,19 @@ test("a writer requests no copies while more than f peers respond slowly", () =>
       endorsedIndex: 100,
       sizes: {},
     };
-    return [1000, 4000].map((ms) =>
-      requests
-        .poll(dag as never, peers(1, 2, 3), ms)
-        .requests.map(({ message }) => message.type)
-        .join(),
-    );
+    return [1000, 1500, 4000].map((ms) => {
+      const due = requests.poll(dag as never, peers(1, 2, 3), ms);
+      const types = due.requests.map(({ message }) => message.type);
+      return [...types, ...(due.isLagging ? ["lag"] : [])].join();
+    });
   };
-  assert.deepEqual(requestsAfter([1]), ["fetch,sync", "fetch,sync"]);
-  assert.deepEqual(requestsAfter([1, 2]), ["", "fetch,sync"]);
+  assert.deepEqual(requestsAfter([1]), ["fetch", "fetch,lag", "fetch,lag"]);
+  assert.deepEqual(requestsAfter([1, 2]), ["", "", "fetch,lag"]);
 });
 
 test("an algorithm that settles no requests, as PBFT, has no window", () => {
-  const transfer = new StateTransfer(new Prng(1), {
-    timeoutMs: 0,
-    responseTimeoutMs: 500,
-    isForgiving: true,
-  });
   const blocks = new BlockSynchroniser<number>(new Prng(1), String);
   for (const s of seconds) {
-    assert.equal(
-      transfer.next({ lastIndex: s, endorsedIndex: 1000, reachable: peers(1) }, 1000 * s),
-      1,
-    );
     assert.equal(blocks.requests([s], peers(1), 1000 * s).length, 1);
   }
 });

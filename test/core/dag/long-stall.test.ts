@@ -175,17 +175,17 @@ test("a writer that adopts some of its waiting commits makes the others as usual
 function requestsOf(machine: DagMachine, peer: DagMachine) {
   machine.step({ type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from("x")]) }, 1000);
   const requests = new PeerRequests(new Prng(1), 1);
-  const seen = { rounds: new Set<number>(), syncs: 0 };
-  for (let nowMs = 1000; nowMs < 121_000; nowMs += 100)
-    for (const { message } of requests.poll(machine, authorsOf([0]), nowMs).requests)
-      if (message.type === "inventory-wanted") {
-        const refs = peer.blocks.inventory(message.fromRound);
-        seen.rounds = new Set([...seen.rounds, ...refs.map(({ round }) => round)]);
-        requests.onInventory(Author(0), refs);
-      } else if (requests.stateTransfer.settleRequest(Author(0))) {
-        seen.syncs++;
-        requests.stateTransfer.onResponse(Author(0), 0);
-      }
+  const seen = { rounds: new Set<number>(), lags: 0 };
+  for (let nowMs = 1000; nowMs < 121_000; nowMs += 100) {
+    const due = requests.poll(machine, authorsOf([0]), nowMs);
+    if (due.isLagging) seen.lags++;
+    for (const { message } of due.requests) {
+      if (message.type !== "inventory-wanted") continue;
+      const refs = peer.blocks.inventory(message.fromRound);
+      seen.rounds = new Set([...seen.rounds, ...refs.map(({ round }) => round)]);
+      requests.onInventory(Author(0), refs);
+    }
+  }
   return seen;
 }
 
@@ -194,18 +194,26 @@ test("a stalled writer learns of all blocks of a peer's uncertified commits, pru
   const peer = machineOf(config, 3);
   for (const block of honest.flat()) peer.step(pushed(block), 1000);
   assert.deepEqual(peer.blocks.at(1), []);
-  const { rounds, syncs } = requestsOf(machineOf(config, 3), peer);
-  assert.deepEqual([rounds.size, syncs], [400, 0]);
+  const { rounds, lags } = requestsOf(machineOf(config, 3), peer);
+  assert.deepEqual([rounds.size, lags], [400, 0]);
 });
 
-test("a stalled writer requests commits about once a second if a single writer has voted for later ones", () => {
+test("a stalled writer reports a lag, ever more rarely, once f+1 writers have voted for later commits", () => {
   const { config, honest } = cheaterWorld(1);
-  const machine = machineOf(config, 3);
   const parents = honest.flat().map(({ ref }) => ref);
   const commitVotes = [{ index: 70, digest: config.group }];
-  machine.step(pushed(forge(config, { author: 0, round: 2, parents, commitVotes })), 1000);
-  const { syncs } = requestsOf(machine, machine);
-  assert.ok(syncs > 30 && syncs <= 120, `${syncs} requests`);
+  const lags = [[0], [0, 1]].map((authors) => {
+    const machine = machineOf(config, 3);
+    for (const author of authors)
+      machine.step(
+        pushed(
+          forge(config, { author, round: 2, parents: ownFirst(parents, author), commitVotes }),
+        ),
+        1000,
+      );
+    return requestsOf(machine, machine).lags;
+  });
+  assert.deepEqual(lags, [0, 8]);
 });
 
 test("an inventory has what the last commits pruned, also after a restart, but nothing older", () => {

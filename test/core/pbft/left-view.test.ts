@@ -19,11 +19,12 @@ test("a writer that left its view alone remembers that after a restart long afte
     const message = read.ok ? read.value : undefined;
     if (from === 2 && message?.type === "view-change") hasLeft = true;
     if (from === 2 && message?.type === "vote" && hasLeft) views.add(message.vote.view);
-    // A range would make it log its state. It can also follow by certificates alone.
-    if (to === 2 && message?.type === "range") return;
     if (isDelayed && to === 2) held.push([from, to, frame]);
     else carry(from, to, frame);
   };
+  // Fetched batches would make it log its state. It can also follow by certificates alone.
+  const push = leaver.push.bind(leaver);
+  leaver.push = (input) => (input.type === "commits" ? undefined : push(input));
   const order = async (count: number): Promise<void> => {
     for (let i = 0; i < count; i++) {
       primary.submit(++ticket, `m${ticket}`);

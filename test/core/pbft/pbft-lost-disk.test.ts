@@ -180,13 +180,15 @@ async function withRestoredPrimary(
   primary.crash("power");
   primary.disk.restore(files);
   primary.state.restore(state);
+  // Keeps the primary from catching up before it proposes.
+  const push = primary.push.bind(primary);
+  primary.push = (input) => (input.type === "commits" ? undefined : push(input));
   await net.run(100);
   return { net, primary, repeated };
 }
 
-/** Makes the primary propose at once, and keeps it from catching up first. */
-const hurrying = (said: PbftMessage): readonly PbftMessage[] =>
-  said.type === "range" ? [] : [said, { type: "nudge", until: 9 }];
+/** Makes the primary propose at once. */
+const hurrying = (said: PbftMessage): readonly PbftMessage[] => [said, { type: "nudge", until: 9 }];
 
 test("a restored primary notices it by the tips of peers that have lost its votes", async () => {
   let isBack = false;

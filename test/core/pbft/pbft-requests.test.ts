@@ -47,8 +47,8 @@ function proposal(): PbftMessage {
   return { type: "propose", batch: wire, vote, ...aside };
 }
 
-/** Sends writer 1 a message of writer 0. Returns the times in milliseconds of its requests of a type, over ten seconds. */
-function askedMs(type: "fetch" | "sync", said: readonly PbftMessage[], onItsWayMs = 0): number[] {
+/** Sends writer 1 a message of writer 0. Returns the times in milliseconds of its requests or reports of a lag, over ten seconds. */
+function askedMs(type: "fetch" | "lag", said: readonly PbftMessage[], onItsWayMs = 0): number[] {
   const writer = network.consensus.participant({
     author: Author(1),
     sign: signOf("w1"),
@@ -68,21 +68,18 @@ function askedMs(type: "fetch" | "sync", said: readonly PbftMessage[], onItsWayM
   const asks = ({ effects }: ConsensusStep): boolean =>
     effects.some((one) => {
       const message = one.type === "send" ? decodePbftMessage(one.frame) : undefined;
-      return message?.ok === true && message.value.type === type;
+      return (message?.ok === true ? message.value.type : one.type) === type;
     });
   const times = Array.from({ length: 1000 }, (_, i) => 10 * i);
   return times.filter((ms) => asks(writer.look(config.startMs + ms)));
 }
 
-const every250From = (firstMs: number): number[] =>
-  Array.from({ length: Math.ceil((10_000 - firstMs) / 250) }, (_, i) => firstMs + 250 * i);
-
-test("a missing record is requested once it cannot be on its way, and then four times a second", () => {
-  assert.deepEqual(askedMs("fetch", [helloWith(0), proposal()]), every250From(50));
-  assert.deepEqual(askedMs("fetch", [helloWith(0), proposal()], 400), every250From(400));
+test("a missing record is requested once it cannot be on its way, and then with a backoff", () => {
+  assert.deepEqual(askedMs("fetch", [helloWith(0), proposal()]), [50, 300, 800, 1800, 3800, 7800]);
+  assert.equal(askedMs("fetch", [helloWith(0), proposal()], 400)[0], 400);
 });
 
-test("a peer that is ahead and sends nothing is asked on, since it may be honest", () => {
-  assert.deepEqual(askedMs("sync", [helloWith(1)]), every250From(50));
-  assert.deepEqual(askedMs("sync", [helloWith(0)]), []);
+test("a writer reports a lag behind one peer, which may be honest, but ever more rarely", () => {
+  assert.deepEqual(askedMs("lag", [helloWith(1)]), [50, 100, 200, 400, 800, 1600, 3200, 6400]);
+  assert.deepEqual(askedMs("lag", [helloWith(0)]), []);
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";
 import { Author, Digest, Prng, Round } from "../../../src/core/base/index.ts";
-import { BlockSynchroniser, StateTransfer } from "../../../src/core/broadcast/index.ts";
+import { BlockSynchroniser } from "../../../src/core/broadcast/index.ts";
 import type { AcceptedBatch } from "../../../src/core/consensus/index.ts";
 import { cosign, leaseOf, verifyNote } from "../../../src/core/crypto/index.ts";
 import { refKey } from "../../../src/core/dag/block.ts";
@@ -89,120 +89,6 @@ test("the answers that a peer owes are counted, and forgotten with its link", ()
   synchronizer.onBroadcastRequest();
   synchronizer.forget(peer);
   assert.equal(owed(), 0);
-});
-
-describe("state transfer (dag.md §11)", () => {
-  const state = (reachable: readonly number[]) => ({
-    lastIndex: 10,
-    endorsedIndex: 500,
-    reachable: new Set(reachable.map(Author)),
-  });
-
-  test("only the peer that was asked owes an answer, and only one, however late", () => {
-    const stateTransfer = new StateTransfer(new Prng(1));
-    assert.equal(stateTransfer.settleRequest(Author(2)), false);
-    assert.equal(stateTransfer.next(state([2]), 1000), 2);
-    assert.equal(stateTransfer.settleRequest(Author(1)), false);
-    assert.equal(
-      stateTransfer.next(state([1, 2]), 5000),
-      1,
-      "a peer that did not answer is not asked next",
-    );
-    assert.equal(stateTransfer.settleRequest(Author(2)), true);
-    assert.equal(stateTransfer.settleRequest(Author(2)), false);
-  });
-
-  test("a peer that falsely claims to be ahead is asked three times, and then ignored", () => {
-    const stateTransfer = new StateTransfer(new Prng(1));
-    const alone = { lastIndex: 10, endorsedIndex: 10, reachable: new Set([1, 2, 3].map(Author)) };
-    let [nowMs, questions] = [1000, 0];
-    for (let link = 0; link < 20; link++) {
-      stateTransfer.hint(Author(3), Number.MAX_SAFE_INTEGER);
-      for (let i = 0; i < 200; i++, nowMs += 100) {
-        const peer = stateTransfer.next(alone, nowMs);
-        if (peer === undefined) continue;
-        questions++;
-        assert.equal(peer, 3, "only the peer that claims to be ahead is asked");
-      }
-      stateTransfer.forget(Author(3));
-    }
-    assert.equal(questions, 3);
-    assert.equal(stateTransfer.isFarBehind(10), false);
-    stateTransfer.hint(Author(2), 500);
-    assert.ok(stateTransfer.isFarBehind(10), "the claim of another peer still counts");
-  });
-
-  test("a peer that slowly sends one commit at a time is asked after the others", () => {
-    const stateTransfer = new StateTransfer(new Prng(1));
-    let [lastIndex, nowMs] = [10, 1000];
-    const asked: number[] = [];
-    for (let i = 0; i < 30; i++, nowMs += 10) {
-      const now = { ...state([1, 2, 3]), lastIndex, endorsedIndex: 100_000 };
-      const peer = stateTransfer.next(now, nowMs);
-      if (peer === undefined || !stateTransfer.settleRequest(peer)) continue;
-      asked.push(peer);
-      nowMs += peer === 3 ? 2900 : 50;
-      lastIndex += peer === 3 ? 1 : 400;
-      stateTransfer.onResponse(peer, lastIndex, nowMs);
-    }
-    assert.ok(asked.length > 20 && asked.filter((peer) => peer === 3).length <= 1, `${asked}`);
-  });
-
-  test("a peer that does not answer is asked after the others", () => {
-    const stateTransfer = new StateTransfer(new Prng(1));
-    const asked: (number | undefined)[] = [];
-    for (let i = 0; i < 30; i++) {
-      const nowMs = 1000 + 400 * i;
-      const peer = stateTransfer.next({ ...state([1, 2, 3]), lastIndex: 10 + i }, nowMs);
-      asked.push(peer);
-      if (peer !== undefined && peer !== 3 && stateTransfer.settleRequest(peer))
-        stateTransfer.onResponse(peer, 11 + i);
-    }
-    assert.ok(asked.filter((peer) => peer === 3).length <= 1, `${asked}`);
-  });
-
-  test("the timeout for commits grows if f+1 peers were slow, but not if one was", () => {
-    const timeouts = [[1], [1, 2]].map((slow) => {
-      const stateTransfer = new StateTransfer(new Prng(1), undefined, 1);
-      for (const peer of slow) {
-        stateTransfer.next(state([peer]), peer * 10_000);
-        stateTransfer.next(state([]), peer * 10_000 + 8000);
-        stateTransfer.settleRequest(Author(peer));
-      }
-      stateTransfer.next(state([3]), 50_000);
-      return (stateTransfer.wakeAtMs(50_000) ?? 0) - 50_000;
-    });
-    assert.deepEqual(timeouts, [3000, 16_000]);
-  });
-
-  test("peers that once had nothing to send are asked again, although another one always sends a little", () => {
-    const stateTransfer = new StateTransfer(new Prng(1));
-    let lastIndex = 10;
-    const ask = (reachable: number[], nowMs: number, gain: number) => {
-      const peer = stateTransfer.next({ ...state(reachable), lastIndex }, nowMs) ?? assert.fail();
-      stateTransfer.settleRequest(peer);
-      lastIndex += gain;
-      stateTransfer.onResponse(peer, lastIndex, nowMs);
-      return peer;
-    };
-    for (let i = 0; i < 100; i++) ask([1, 2], 1000 + i, 0);
-    stateTransfer.hint(Author(1), 500);
-    assert.ok(
-      stateTransfer.isFarBehind(lastIndex),
-      "it had claimed nothing, so it is still believed",
-    );
-    const asked = Array.from({ length: 30 }, (_, i) => ask([1, 2, 3], 2000 + 1000 * i, 1));
-    assert.deepEqual(new Set(asked.slice(0, 10)), new Set([3]));
-    assert.deepEqual(new Set(asked.slice(15)), new Set([1, 2, 3]));
-  });
-
-  test("state transfer without reachable peers wakes only after a pause", () => {
-    const stateTransfer = new StateTransfer(new Prng(1));
-    for (const nowMs of [1000, 2000, 90_000]) {
-      assert.equal(stateTransfer.next(state([]), nowMs), undefined);
-      assert.ok((stateTransfer.wakeAtMs(nowMs) ?? 0) >= nowMs + 20);
-    }
-  });
 });
 
 describe("cosigning (dag.md §13)", () => {

@@ -1,13 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import {
-  decodeMessage,
-  encodeMessage,
-  type PeerMessage,
-  planOf,
-  World,
-} from "../../../sim/index.ts";
+import { encodeMessage, type PeerMessage, planOf, World } from "../../../sim/index.ts";
 import { Author, type Digest, limits, Round } from "../../../src/core/base/index.ts";
 import { decode, encode, type Value } from "../../../src/core/codec/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
@@ -21,11 +15,6 @@ import {
 
 const world = new World(planOf(1, { n: 4 }));
 const { network, signatures } = world;
-
-function decodeType(frame: Uint8Array): string | undefined {
-  const message = decodeMessage(frame);
-  return message.ok ? message.value.type : undefined;
-}
 
 const hello: PeerMessage = {
   type: "hello",
@@ -130,30 +119,35 @@ describe("the links of a writer", () => {
     return taken.some(({ type }) => type === "guard");
   };
 
-  test("a host with a possibly old disk signs nothing while a peer that it needs claims to be far ahead", () => {
+  test("a host with a possibly old disk signs nothing while f+1 peers report that they are far ahead", () => {
     for (const peer of [1, 2, 3]) up(peer);
-    says(1, { ...hello, lastCommit: 100 });
+    for (const peer of [1, 2]) says(peer, { ...hello, lastCommit: 100 });
+    says(3, hello);
+    submit();
+    nowMs += 60_000;
+    step({ type: "tick" });
+    assert.deepEqual(
+      [hasSigned(), host.vitals.isSigning, host.vitals.isPaused],
+      [false, false, true],
+    );
+  });
+
+  test("one peer's claim to be far ahead makes a starting host look for batches, but does not pause it", () => {
+    for (const peer of [1, 2, 3]) up(peer);
+    const effects = says(1, { ...hello, lastCommit: 100 });
+    assert.ok(effects.some(({ type }) => type === "lag"));
     says(2, hello);
     submit();
-    assert.equal(hasSigned(), false);
-    assert.equal(host.vitals.isSigning, false);
-    assert.equal(host.vitals.isPaused, true);
-    // The host asks that peer, and ignores its claim after three requests without an answer.
-    const asked = new Map<number, number>();
-    let isSigning = false;
-    for (let i = 0; i < 2000 && !isSigning; i++) {
-      nowMs += 50;
-      const effects = step({ type: "tick" });
-      for (const effect of effects) {
-        if (effect.type !== "send" || decodeType(effect.frame) !== "sync") continue;
-        const { peer } = effect.link;
-        asked.set(peer, (asked.get(peer) ?? 0) + 1);
-        if (peer !== 1) says(peer, { type: "range", range: { commits: [], voters: [] } });
-      }
-      isSigning = hasSigned();
-    }
-    assert.ok(isSigning, "a false claim does not stop the host for ever");
-    assert.ok((asked.get(1) ?? 0) >= 2, "the host asks more than once");
+    nowMs += 1000;
+    step({ type: "tick" });
+    assert.deepEqual([hasSigned(), host.vitals.isPaused], [true, false]);
+  });
+
+  test("a peer of release 0.4.0 still gets the batches that it requests over its link", () => {
+    up(1);
+    says(1, hello);
+    const served = says(1, { type: "sync", after: 7 }).find((one) => one.type === "serve-range");
+    assert.deepEqual([served?.link.peer, served?.after], [1, 7]);
   });
 
   test("a block is not served under the name of another author", () => {
@@ -174,7 +168,7 @@ describe("the links of a writer", () => {
     );
   });
 
-  test("a host that signed since its start ignores claims of a peer to be far ahead", () => {
+  test("a host that signed since its start ignores claims of peers to be far ahead", () => {
     for (const peer of [1, 2, 3]) up(peer);
     for (const peer of [1, 2]) says(peer, hello);
     submit();
@@ -187,7 +181,8 @@ describe("the links of a writer", () => {
     nowMs += 1000;
     step({ type: "tick" });
     assert.equal(hasSigned(), true);
-    says(3, { ...hello, lastCommit: 100 });
+    up(2, 2);
+    for (const peer of [2, 3]) says(peer, { ...hello, lastCommit: 100 });
     assert.equal(host.vitals.isSigning, true);
   });
 

@@ -50,10 +50,14 @@ async function fsck(
 }
 
 /** Restarts hosts in turn with a short retention. It never grows, since no host may have the content for that. */
-async function limitRetention(world: World, random: Prng): Promise<void> {
+export async function limitRetention(
+  world: World,
+  random: Prng,
+  { dropsAllHistory = false }: { readonly dropsAllHistory?: boolean } = {},
+): Promise<void> {
   const { model } = world;
-  const spared = random.below(3) === 0 ? anyWriter(model, random) : undefined;
-  const history = random.below(2) === 0 ? "epoch" : "all";
+  const spared = !dropsAllHistory && random.below(3) === 0 ? anyWriter(model, random) : undefined;
+  const history = dropsAllHistory || random.below(2) === 0 ? "epoch" : "all";
   model.mayCollect = true;
   model.dropsHistory ||= history === "epoch";
   if (model.dropsHistory) model.log.clear();

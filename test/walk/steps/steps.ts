@@ -5,6 +5,7 @@ import { assertVerdict } from "../settled.ts";
 import { accidents, restart } from "./accidents.ts";
 import { buckets } from "./buckets.ts";
 import { builders } from "./builders.ts";
+import { catchingUp } from "./catching-up.ts";
 import { cheats } from "./cheats.ts";
 import { copies } from "./copies.ts";
 import { disks } from "./disks.ts";
@@ -85,6 +86,7 @@ export const families = {
   storage: { ...buckets, ...plainCopies },
   applications: { ...messages, ...registers },
   committee: { ...members, ...handOvers, ...formerWriters, ...splits },
+  catchingUp,
   accidents: { ...accidents, ...disks },
   lies: { ...lyingPublishers, ...everyEntrance },
   strangers,

@@ -17,7 +17,6 @@ import type { Config } from "../config/index.ts";
 import type { WriterRole } from "../loop/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import type { EpochDiscovery } from "./epoch-discovery.ts";
 import { freshKeys } from "./epoch-keys.ts";
 import { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
 import { OncePerCommit } from "./once-per-commit.ts";
@@ -25,7 +24,7 @@ import { OrderClock } from "./time/order-clock.ts";
 
 /** Interval at which a writer orders `timeUp` after the time limit, until the epoch ends, milliseconds. */
 const timeUpEveryMs = 2000;
-/** Interval at which a writer without a quorum polls the other writers for a later epoch, milliseconds. */
+/** Interval at which a writer checks whether the epoch has expired, and whether it may erase keys, milliseconds. */
 const pollEveryMs = 3000;
 /** A failed erasure is tried again at every poll, and logged again after these times, milliseconds. */
 const erasureLogMs = { firstMs: 60_000, maxMs: 3_600_000 };
@@ -35,8 +34,6 @@ interface EpochEndDeps {
   readonly verifier: Verifier;
   readonly writer: WriterRole;
   readonly heads: Heads;
-  readonly sources: readonly string[];
-  readonly discovery: EpochDiscovery;
   readonly store: { readonly state: StateStore };
   readonly config: Pick<Config, "consensus">;
   readonly nodeKey: LoadedKey;
@@ -73,7 +70,6 @@ export class EpochEnd implements Service {
       this.#endIfExpired();
       // A resharing may end while an erasure is in progress, and no later message then triggers another.
       this.#eraseIfDue();
-      void this.#findLaterEpoch();
     });
     this.poll();
   }
@@ -181,17 +177,5 @@ export class EpochEnd implements Service {
     const self = network.writers.find((writer) => writer.nodeKey === nodeKey.publicKey);
     const isReported = self === undefined || this.#writer.state.membership.erased.has(self.index);
     if (!isReported) this.#writer.submit(messageKinds.erased, encodeErased(epoch));
-  }
-
-  /**
-   * Polls all sources for a later epoch, if this epoch is over or this host has no quorum: it may be the last one
-   * left in the epoch.
-   */
-  async #findLaterEpoch(): Promise<void> {
-    const { network, sources, discovery } = this.#deps;
-    const isAlone = this.#writer.vitals.peers.length < network.quorum - 1;
-    const isOver = this.#writer.state.membership.next !== undefined;
-    if (!isAlone && !isOver) return;
-    for (const source of sources) await discovery.fetchFrom(source);
   }
 }

@@ -1,7 +1,7 @@
 import type { FastifyInstance } from "fastify";
-import { isDigest, limits } from "../../../core/base/index.ts";
-import { encode } from "../../../core/codec/index.ts";
+import { isDigest, limits, ok } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
 import {
   contestEndpoint,
   epochEndpoint,
@@ -16,7 +16,7 @@ import {
   submitChangeEndpoint,
 } from "../../shared/api/index.ts";
 import { bodyOf, outflow, parseNatural, refuseCode, sendResult } from "../gateway/index.ts";
-import type { EpochDiscovery } from "./epoch-discovery.ts";
+import { type HopGate, hopsResponse } from "../sync/index.ts";
 import type { MembershipService } from "./membership-service.ts";
 import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
 import type { RefoundingService } from "./refounding-service.ts";
@@ -24,7 +24,8 @@ import type { SnapshotService } from "./snapshot-service.ts";
 
 interface EpochServices {
   readonly network: Pick<Network, "group">;
-  readonly discovery: EpochDiscovery;
+  readonly store: { readonly state: StateStore };
+  readonly hops: HopGate;
   readonly changes: MembershipService;
   readonly protocols: ProtocolAnnouncer;
   readonly snapshots: SnapshotService;
@@ -52,12 +53,16 @@ export function epochRoutes(server: FastifyInstance, current: () => EpochService
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
-      .send(Buffer.from(encode(current().changes.hops(group, epoch).slice(0, count))));
+      .send(Buffer.from(hopsResponse(current().store.state, { group, from: epoch, limit: count })));
   });
   server.post(
     pushHopsEndpoint.route,
     { bodyLimit: 2 * limits.hopBytesMax },
-    async (request, reply) => sendResult(reply, await current().discovery.onPush(bodyOf(request))),
+    async (request, reply) => {
+      const { hops } = current();
+      const taken = await hops.take(bodyOf(request));
+      return sendResult(reply, taken.ok ? ok({ epoch: hops.newest.epoch }) : taken);
+    },
   );
   server.get(epochEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send(current().changes.report()),

@@ -2,10 +2,11 @@ import { limits } from "../../../core/base/index.ts";
 import { encode } from "../../../core/codec/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { call, pushHopsEndpoint } from "../../shared/api/index.ts";
-import { every, type Service } from "../../shared/async/index.ts";
+import { pushHopsEndpoint } from "../../shared/api/index.ts";
+import type { Service } from "../../shared/async/index.ts";
 import type { WriterRole } from "../loop/index.ts";
 import { readHops } from "../store/index.ts";
+import type { SyncPorts } from "../sync/index.ts";
 
 const pushEveryMs = 10_000;
 
@@ -14,6 +15,7 @@ interface PusherDeps {
   readonly self: number;
   readonly writer: Pick<WriterRole, "vitals">;
   readonly store: { readonly state: StateStore };
+  readonly ports: SyncPorts;
 }
 
 /**
@@ -21,22 +23,36 @@ interface PusherDeps {
  * gossip is optional. Hops verify themselves, so the receiver needs no quota that strangers could fill.
  */
 export function hopPusher(deps: PusherDeps): Service {
-  const { network, self, writer } = deps;
+  const { network, self, writer, ports } = deps;
+  /** Bound: one timer per writer. */
+  const timers = new Map<number, () => void>();
+  const schedule = (peer: Network["writers"][number], signal: AbortSignal): void => {
+    const run = async (): Promise<void> => {
+      // It may be offline, or run a release without this route.
+      if (!writer.vitals.peers.includes(peer.index))
+        await push(peer.http, deps, signal).catch(() => undefined);
+      schedule(peer, signal);
+    };
+    if (!signal.aborted)
+      timers.set(
+        peer.index,
+        ports.clock.after(pushEveryMs, () => void run()),
+      );
+  };
   return {
     start(signal: AbortSignal): void {
-      for (const { index, http } of network.epoch > 0 ? network.writers : [])
-        void every(pushEveryMs, signal, async () => {
-          if (index !== self && !writer.vitals.peers.includes(index))
-            // It may be offline, or run a release without this route.
-            await push(http, deps, signal).catch(() => undefined);
-        });
+      for (const peer of network.epoch > 0 ? network.writers : [])
+        if (peer.index !== self) schedule(peer, signal);
+    },
+    stop(): void {
+      for (const cancel of timers.values()) cancel();
     },
   };
 }
 
 async function push(
   server: string,
-  { network, store }: PusherDeps,
+  { network, store, ports: { call } }: PusherDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const hops: Uint8Array[] = [];

@@ -2,15 +2,15 @@
  * What a committee does besides ordering. Start with `epoch-end.ts`, a writer's tasks around an epoch change.
  *
  * `MembershipService` submits the administrators' changes, and `Joining` reports that a new writer is ready.
- * `EpochDiscovery` learns of later epochs from other hosts.
- * `SnapshotService` does state transfer, and `RefoundingService` replaces a lost committee. `epoch-keys.ts`,
+ * `SnapshotService` creates the snapshot of each epoch, and `Backfill` completes a host that has started from one.
+ * `RefoundingService` replaces a lost committee. `epoch-keys.ts`,
  * `saved-shares.ts` and `key-erasure.ts` manage the key files of each epoch. `MessageRelay` gets the messages of
  * shareholders ordered, for embargoes and threshold keys.
  *
  * `split/` lets a part of the committee continue as its own group. `time/` has Roughtime and the estimate of order time.
  */
 
-export { EpochDiscovery } from "./epoch-discovery.ts";
+export { Backfill } from "./backfill.ts";
 export { EpochEnd } from "./epoch-end.ts";
 export {
   checkRoleKeys,
@@ -27,7 +27,6 @@ export {
 } from "./epoch-keys.ts";
 export { epochRoutes } from "./epoch-routes.ts";
 export { hopPusher } from "./hop-pusher.ts";
-export { SplitReachedError } from "./hops.ts";
 export { Joining } from "./joining.ts";
 export {
   areSharingsCertified,
@@ -44,7 +43,7 @@ export { loadSavedShares } from "./saved-shares.ts";
 export { SnapshotService } from "./snapshot-service.ts";
 export { restoreConsents } from "./split/split-consents.ts";
 export { SplitFollower } from "./split/split-follower.ts";
-export { fetchSplitGroups } from "./split/split-groups.ts";
+export { SplitReachedError } from "./split/split-reached-error.ts";
 export { splitRoutes } from "./split/split-routes.ts";
 export { SplitService } from "./split/split-service.ts";
 export { ClockWatch } from "./time/clock-watch.ts";

@@ -2,7 +2,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import {
   type Digest,
   fail,
-  limits,
   ok,
   type PublicKey,
   type Result,
@@ -33,7 +32,7 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import type { EpochReport } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
 import type { Role } from "../loop/index.ts";
-import { type Archive, readHops } from "../store/index.ts";
+import type { Archive } from "../store/index.ts";
 import { protocolStatus } from "./protocol-announcer.ts";
 import { OrderClock } from "./time/order-clock.ts";
 
@@ -135,18 +134,6 @@ export class MembershipService {
       const key: PublicKey = joiner.nodeKey;
       return [{ name: joiner.name, key, isReady: ready.has(key) }];
     });
-  }
-
-  hops(group: Digest, from: number): readonly Uint8Array[] {
-    const hops: Uint8Array[] = [];
-    let bytes = 0;
-    for (const wire of readHops(this.#deps.store.state, { group }, from)) {
-      // With room for the CBOR headers.
-      bytes += wire.length + 8;
-      if (hops.length >= limits.hopsAtOnce || bytes > limits.syncBytesMax) break;
-      hops.push(wire);
-    }
-    return hops;
   }
 
   get #view(): Parameters<typeof decide>[2] {

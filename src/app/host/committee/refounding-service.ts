@@ -23,10 +23,8 @@ import {
   readHops,
   storeContest,
 } from "../store/index.ts";
-import type { Heads } from "../sync/index.ts";
+import type { Heads, HopGate } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import type { EpochDiscovery } from "./epoch-discovery.ts";
-import { refoundingFault } from "./hops.ts";
 
 /** Interval at which hosts of a refounded network poll the committee that was declared lost, milliseconds. */
 const pollEveryMs = { firstEpoch: 10_000, later: 30_000 };
@@ -45,7 +43,7 @@ interface RefoundingDeps {
   readonly verifier: Verifier;
   readonly archive: Archive;
   readonly heads: Heads;
-  readonly discovery: EpochDiscovery;
+  readonly hops: HopGate;
   readonly store: { readonly state: StateStore };
   readonly writer: Pick<WriterRole, "vitals"> | undefined;
   readonly log: Log;
@@ -93,8 +91,8 @@ export class RefoundingService implements Service {
    * readRefounding}; TOO_LONG, TOO_FEW_SIGNATURES, BAD_CHANGE, REFOUNDED_EARLIER.
    */
   async accept(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
-    const { discovery, verifier, heads, store, writer } = this.#deps;
-    const network = discovery.newest;
+    const { hops, verifier, heads, writer } = this.#deps;
+    const network = hops.newest;
     if (wire.length > limits.hopBytesMax)
       return fail("TOO_LONG", "clients could not read a document of this length");
     const refounding = readRefounding({ network, verifier }, wire);
@@ -105,7 +103,7 @@ export class RefoundingService implements Service {
         "TOO_FEW_SIGNATURES",
         `${refounding.value.signers.length} administrators have signed it`,
       );
-    const fault = refoundingFault(next, store.state);
+    const fault = hops.refoundingFault(next);
     if (fault !== undefined) return { ok: false, error: fault };
     const note = heads.newest?.note;
     if (note !== undefined && isAliveAfter(next, note, verifier)) {
@@ -115,8 +113,7 @@ export class RefoundingService implements Service {
         `this host has a checkpoint that was certified after leaf ${next.parent?.at.size}; refound the network from this host`,
       );
     }
-    const adopted = await discovery.adopt([{ from: network, to: next, wire }]);
-    if (adopted.isExtended) await this.#applyStored();
+    const adopted = await hops.adopt([{ from: network, to: next, wire }]);
     return this.#confirm(
       wire,
       adopted.fault ?? {
@@ -128,10 +125,10 @@ export class RefoundingService implements Service {
 
   /** Acknowledges a document if it is applied, and once that is durable. */
   async #confirm(wire: Uint8Array, otherwise: Fault): Promise<Result<{ readonly epoch: number }>> {
-    const { store, discovery } = this.#deps;
+    const { store, hops } = this.#deps;
     if (!this.#isApplied(wire)) return { ok: false, error: otherwise };
     await store.state.flushed();
-    return ok({ epoch: discovery.newest.epoch });
+    return ok({ epoch: hops.newest.epoch });
   }
 
   /**
@@ -147,7 +144,7 @@ export class RefoundingService implements Service {
   /** Whether the newest epoch began with the same refounding: administrators who sign together all send it. */
   #isApplied(wire: Uint8Array): boolean {
     const {
-      discovery: { newest: network },
+      hops: { newest: network },
       verifier,
     } = this.#deps;
     const previous = epochOf(network, network.epoch - 1);

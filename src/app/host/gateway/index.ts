@@ -23,6 +23,7 @@ export { signResponse } from "./files/sign-response.ts";
 export type { ServedTakedowns, TreeHost } from "./files/tree-host.ts";
 export { treeRoutes } from "./files/tree-routes.ts";
 export { withholdBlobs } from "./files/withheld.ts";
+export { writerOrigins } from "./limits/connections.ts";
 export { limitContentRate } from "./limits/content-rate.ts";
 export { clientOf, runFairly } from "./limits/fair-share.ts";
 export { outflow } from "./limits/outflow.ts";

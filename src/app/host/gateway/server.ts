@@ -4,6 +4,7 @@ import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastif
 import { InvariantError, limits } from "../../../core/base/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
 import { withoutPorts } from "./forwarded-for.ts";
+import { reserveConnections } from "./limits/connections.ts";
 import { shareFairly } from "./limits/fair-share.ts";
 import { boundIdleConnections, keepAliveMs } from "./limits/idle-connections.ts";
 import { boundLargeResponses } from "./limits/large-responses.ts";
@@ -94,6 +95,8 @@ export function configureServer(
   });
   if (observer !== undefined) observers.set(server.server, observer);
   server.server.maxConnections = limits.httpConnectionsMax;
+  // Not earlier: the listeners that `serveBareRequests` finds see only the connections that it hands over.
+  server.addHook("onReady", async () => reserveConnections(server.server));
   server.server.maxRequestsPerSocket = 100_000;
   boundIdleConnections(server);
   boundPipelines(server);

@@ -6,4 +6,4 @@
  */
 
 export { type DelegatedEffect, HostLoop, type LoopClock } from "./host-loop.ts";
-export type { ReaderRole, Role, WriterRole } from "./role.ts";
+export type { Role, WriterRole } from "./role.ts";

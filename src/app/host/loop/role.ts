@@ -37,16 +37,3 @@ export interface WriterRole extends Role {
   /** Creates a plan to split the group. Error codes: those of the plan; STOPPED. */
   proposeSplit(request: SplitRequest): Promise<Result<SplitPlan>>;
 }
-
-/** The interface for services that run only on readers. */
-export interface ReaderRole extends Role {
-  readonly lastCommit: number;
-  /** Whether a configured source, honest or not, has claimed in this epoch that it dropped the next batches. */
-  readonly mayLackHistory: boolean;
-  /** Whether requests for new commits are paused, because a snapshot may let this host catch up faster. */
-  isPaused: boolean;
-  /** Why this release cannot follow the network any further; `undefined` while it can. */
-  readonly upgradeRequired: Fault | undefined;
-  /** Stops following until the program is upgraded. */
-  requireUpgrade(fault: Fault): void;
-}

@@ -2,19 +2,26 @@ import type { Digest } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { MirrorState, MirrorView } from "../../../core/mirror/index.ts";
 import { Notifier } from "../../shared/async/index.ts";
-import { EpochDiscovery } from "../committee/index.ts";
 import { ContentFetcher, LargeIntake, RetryingTasks } from "../content/index.ts";
 import type { PlainCopies } from "../copies/index.ts";
 import { EmbargoDecryptor } from "../embargo/index.ts";
 import { FileIndex } from "../file-index/index.ts";
 import { ContentManager } from "../retention/index.ts";
 import { Archive, type HostStore, storeSplit } from "../store/index.ts";
-import { FollowService, Heads, MessageFeed, SourceKeys, type Tickets } from "../sync/index.ts";
+import {
+  FollowService,
+  Heads,
+  HopGate,
+  MessageFeed,
+  SourceKeys,
+  type Tickets,
+} from "../sync/index.ts";
 import { WithheldContent } from "../takedown/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import type { HostContext } from "./host-context.ts";
 import { openCopies } from "./open-copies.ts";
 import { outageRule } from "./outage.ts";
+import { syncPorts } from "./roles/system-clock.ts";
 import { SkipKeeper } from "./skip-keeper.ts";
 import { terminateHost } from "./terminate.ts";
 
@@ -42,7 +49,7 @@ export interface EpochStorage {
   readonly feed: MessageFeed;
   readonly follow: FollowService;
   readonly skips: SkipKeeper;
-  readonly discovery: EpochDiscovery;
+  readonly hops: HopGate;
   /** Clients that wait for the position of their messages in the order. They keep waiting when the epoch changes. */
   readonly tickets: Tickets;
   readonly log: Log;
@@ -88,7 +95,9 @@ export function openEpochStorage(
   const { batches, state } = store;
   const swarmNeighbours = options.usesSwarm ? neighbours : undefined;
   const archive = new Archive(state, network);
-  const keys = new SourceKeys(network, swarmNeighbours?.ssrfGuard);
+  const isConfigured = (url: string): boolean =>
+    options.sources.some((source) => url.startsWith(`${source}/`));
+  const keys = new SourceKeys(network, (url) => isConfigured(url) || neighbours.ssrfGuard(url));
   const isTrusted = (source: string): boolean => {
     const key = keys.keyOf(source);
     return key === undefined || !archive.isAvoided(key);
@@ -207,7 +216,8 @@ export function openEpochStorage(
     feed,
     follow,
     skips,
-    discovery: new EpochDiscovery({
+    hops: new HopGate({
+      ports: syncPorts,
       newest: options.newest,
       verifier,
       heads,
@@ -266,11 +276,11 @@ export function rememberSplit(
 
 /** Cancels all waits and fetches of an epoch. Clients that wait for the position of their messages keep waiting. */
 export function leaveEpoch({
-  discovery,
+  hops,
   fetcher,
   notifier,
-}: Pick<EpochStorage, "discovery" | "fetcher" | "notifier">): void {
-  discovery.stop();
+}: Pick<EpochStorage, "hops" | "fetcher" | "notifier">): void {
+  hops.stop();
   fetcher.stop();
   notifier.close();
 }

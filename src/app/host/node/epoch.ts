@@ -1,7 +1,7 @@
 import { type Author, type PublicKey, unsupportedProtocol } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { HostRecovery } from "../../../core/replica/index.ts";
-import { type Service, Supervisor } from "../../shared/async/index.ts";
+import { Supervisor } from "../../shared/async/index.ts";
 import {
   eraseUnneededKeys,
   hasEntered,
@@ -12,9 +12,11 @@ import {
 } from "../committee/index.ts";
 import { certificateCopier } from "../retention/index.ts";
 import { isEpochFinished, isSameGroupEpoch, readContest, readGroupEpoch } from "../store/index.ts";
+import type { SourceSettings } from "../sync/index.ts";
+import { catchUpService, listSources } from "./catch-up-service.ts";
 import { type EpochStorage, leaveEpoch, openEpochStorage } from "./epoch-storage.ts";
 import { openFeatures } from "./feature.ts";
-import { features } from "./features.ts";
+import { epochsFeature, features } from "./features.ts";
 import { createGatewayContext } from "./gateway-context.ts";
 import {
   type HostContext,
@@ -123,7 +125,8 @@ export async function openEpoch(
     isStarting,
   );
   const { network, newest, until } = position;
-  const sources = await listSources(host, newest);
+  const lastKnown = config.role === "writer" ? await lastKnownWriters(keysDirectory, newest) : [];
+  const sources = listSources(host, newest, lastKnown);
   refuseLostData(host, { recovery, self, sources });
   const storage: EpochStorage = openEpochStorage(host, {
     network,
@@ -160,24 +163,29 @@ export async function openEpoch(
   const { content, heads, follow } = storage;
   neighbours.enterEpoch({
     network: newest,
-    progress: () => reader?.progress ?? follow.progress,
+    progress: () => reader?.commits.progress ?? follow.progress,
     holds: () => ({
       height: heads.servedHeight,
       from: content.retainer.firstRetained,
       trees: content.retainer.mirroredTrees.served.patterns,
     }),
     heard: (url, progress) => {
-      reader?.onPeerProgress(url, progress);
-      // `[sync] from` does not restrict a writer, not even while it follows.
-      if (config.role === "writer")
-        storage.discovery.onClaim(url, progress.epoch, neighbours.ssrfGuard).catch(fatal);
+      // `[sync] from` does not restrict a writer, but even a writer's long polls go only there.
+      if (config.sync.from.length === 0) host.catchUp.onClaim(url, progress);
+      else if (config.role === "writer" && progress.epoch > network.epoch) host.catchUp.hint();
     },
   });
-  return assembleEpoch({ host, storage, ...context }, services);
+  return assembleEpoch({ host, storage, ...context }, { services, lastKnown });
 }
 
 /** Opens the features, and puts all services of the epoch in the order in which they start. */
-function assembleEpoch(epoch: EpochContext, roleServices: readonly Service[]): Epoch {
+function assembleEpoch(
+  epoch: EpochContext,
+  {
+    services: roleServices,
+    lastKnown,
+  }: Pick<OpenRole, "services"> & Pick<SourceSettings, "lastKnown">,
+): Epoch {
   const { storage } = epoch;
   const { use, services } = openFeatures(features, epoch);
   const supervisor = new Supervisor();
@@ -191,23 +199,7 @@ function assembleEpoch(epoch: EpochContext, roleServices: readonly Service[]): E
     ...roleServices,
     { start: () => storage.content.advance() },
     ...services,
+    catchUpService(epoch, { lastKnown, backfill: use(epochsFeature).backfill }),
   );
   return { ...epoch, gateway: createGatewayContext(epoch, use), supervisor };
-}
-
-/**
- * The hosts that this one follows. A reader uses those that its operator configured, if any. A writer may have joined
- * through a host that is gone, or may have lost its data, so it also uses the current writers and the last ones that it
- * knew.
- */
-async function listSources(
-  { config, nodeKey, home }: HostContext,
-  network: Network,
-): Promise<readonly string[]> {
-  const configured = config.sync.from.map((url) => url.replace(/\/+$/, ""));
-  const isWriter = config.role === "writer";
-  if (!isWriter && configured.length > 0) return configured;
-  const currentWriters = network.writers.filter((writer) => writer.nodeKey !== nodeKey.publicKey);
-  const lastKnown = isWriter ? await lastKnownWriters(home.keysDirectory, network) : [];
-  return [...new Set([...configured, ...currentWriters.map(({ http }) => http), ...lastKnown])];
 }

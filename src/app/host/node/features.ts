@@ -9,8 +9,8 @@ import {
   PossessionService,
 } from "../accountability/index.ts";
 import {
+  Backfill,
   ClockWatch,
-  type EpochDiscovery,
   epochRoutes,
   MembershipService,
   ProtocolAnnouncer,
@@ -51,9 +51,12 @@ import {
   ThresholdSigner,
   thresholdKeyRoutes,
 } from "../signing/index.ts";
+import type { HostStore } from "../store/index.ts";
+import type { HopGate } from "../sync/index.ts";
 import { NoticeIntake, noticeRoutes, TakedownEnforcer } from "../takedown/index.ts";
 import type { Feature } from "./feature.ts";
 import type { EpochContext } from "./roles/roles.ts";
+import { systemClock } from "./roles/system-clock.ts";
 
 /** Opinions, evidence of misbehaviour, proofs of possession, audit reports and the list of mirrors. */
 export const accountabilityFeature: Feature<{
@@ -89,26 +92,42 @@ export const accountabilityFeature: Feature<{
 /** Changes of the committee, protocol upgrades, state snapshots and refounding. */
 export const epochsFeature: Feature<{
   readonly network: Network;
-  readonly discovery: EpochDiscovery;
+  readonly store: HostStore;
+  readonly hops: HopGate;
   readonly changes: MembershipService;
   readonly protocols: ProtocolAnnouncer;
   readonly snapshots: SnapshotService;
+  readonly backfill: Backfill;
   readonly refounding: RefoundingService;
 }> = {
-  open({ host, storage, role, writer, reader }) {
-    const { config, nodeKey, registers, verifier, fatal, advanceEpoch } = host;
-    const { network } = storage;
+  open({ host, storage, role, writer }) {
+    const { config, nodeKey, registers, catchUp, verifier, fatal, advanceEpoch } = host;
+    const { network, newest, store, hops, content, metrics } = storage;
+    const laterEpochAfter = newest.parent?.at.commit.index ?? 0;
     const deps = { ...storage, config, verifier, fatal, advanceEpoch, writer };
     return {
       network,
-      discovery: storage.discovery,
+      store,
+      hops,
       changes: new MembershipService({ ...deps, role }),
       protocols: new ProtocolAnnouncer({ network, nodeKey }),
-      snapshots: new SnapshotService({ ...deps, nodeKey, registers, reader }),
+      snapshots: new SnapshotService({
+        ...deps,
+        history: config.retain.history,
+        nodeKey: nodeKey.publicKey,
+        hasEverything: () => content.isComplete && registers.isComplete,
+        // The pieces of a transfer that a restart interrupted are kept too.
+        isFetching: () =>
+          catchUp.transfer !== undefined ||
+          laterEpochAfter > role.state.commit.index + config.sync.replay_max,
+        clock: systemClock,
+        onMissing: (isMissing) => metrics.snapshotMissing.set(Number(isMissing)),
+      }),
+      backfill: new Backfill({ ...deps, isWriter: writer !== undefined }),
       refounding: new RefoundingService(deps),
     };
   },
-  services: ({ snapshots, refounding }) => [snapshots, refounding],
+  services: ({ snapshots, backfill, refounding }) => [snapshots, backfill, refounding],
   routes: epochRoutes,
 };
 

@@ -50,7 +50,7 @@ export class HealthMonitor implements HealthSource {
     const isOrdered = !probes || (await this.#probe?.run()) !== false;
     const upkeep = await upkeepSymptoms(this.#epoch, this.#use, { isPrivate });
     const store = await this.#store.get();
-    const symptoms = [...progressSymptoms(this.#epoch, this.#use), ...store];
+    const symptoms = [...progressSymptoms(this.#epoch), ...store];
     const isStalled = this.#probe?.noticeStall() === true || !isOrdered;
     const isExplained = symptoms.map(kindOfSymptom).some((one) => one.stopsVotes && one.isUnready);
     if (isStalled && !isExplained)

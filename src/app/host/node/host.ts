@@ -12,12 +12,14 @@ import { UploadService } from "../publishing/index.ts";
 import { UploadLeases } from "../retention/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { readHops } from "../store/index.ts";
+import { CatchUp } from "../sync/index.ts";
 import { openAdmin } from "./admin.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
 import { leaveEpoch, rememberSplit } from "./epoch-storage.ts";
 import { type HostContext, openHostContext } from "./host-context.ts";
 import { defaultPorts, type HostPorts } from "./host-ports.ts";
 import type { EpochHost } from "./roles/roles.ts";
+import { syncPorts } from "./roles/system-clock.ts";
 import { terminateHost } from "./terminate.ts";
 import { trafficService } from "./traffic.ts";
 
@@ -64,6 +66,7 @@ class Host {
   readonly #services = new Supervisor();
   /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
   readonly #uploads: UploadService;
+  readonly #catchUp: CatchUp;
   readonly failed: Promise<Error>;
   #reportFailure: (error: Error) => void = () => undefined;
   #epoch: Epoch | undefined;
@@ -101,6 +104,13 @@ class Host {
           new UploadLeases(store.state, storage.archive).renew(update, Date.now()),
         writer: defined(writer, "only a writer accepts uploads"),
       };
+    });
+    this.#catchUp = new CatchUp({
+      ports: syncPorts,
+      verifier: context.verifier,
+      log: context.log,
+      seed: Math.floor(Math.random() * 2 ** 32),
+      fatal: (error) => this.#fatal(error),
     });
     this.failed = new Promise((resolve) => {
       this.#reportFailure = resolve;
@@ -162,6 +172,7 @@ class Host {
               listen: splitEndpoint(config.time.listen),
             }),
           ]),
+      this.#catchUp,
       { start: () => this.#startEpoch([]), stop: () => this.#epoch?.supervisor.stop() },
       {
         start: () => neighbours.start(offeredUrl(config.http, urls().http)),
@@ -196,6 +207,7 @@ class Host {
     const host: EpochHost = {
       ...this.#context,
       uploads: this.#uploads,
+      catchUp: this.#catchUp,
       fatal: (error) => this.#fatal(error),
       advanceEpoch: () => this.#advance(),
     };

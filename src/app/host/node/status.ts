@@ -22,7 +22,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
   const { network, archive, heads, store } = epoch.storage;
   const vitals = writer?.vitals;
   const { state } = role;
-  const symptoms = [...progressSymptoms(epoch, use)];
+  const symptoms = [...progressSymptoms(epoch)];
   const has = (code: SymptomCode): boolean => symptoms.some((one) => one.code === code);
   const leaf = archive.height(heads.servedHeight)?.leaf;
   const decoded =

@@ -19,7 +19,7 @@ const aheadMaxS = 300;
 const countedSuspectsMax = 100;
 
 /** Yields what keeps a host from following or voting, the most urgent first. */
-export function* progressSymptoms(epoch: EpochContext, use: FeatureLookup): Generator<Symptom> {
+export function* progressSymptoms(epoch: EpochContext): Generator<Symptom> {
   const { host, storage, writer, reader } = epoch;
   const disk = host.reserve.problem ?? storage.store.blobs.space.problem;
   if (disk !== undefined)
@@ -27,7 +27,7 @@ export function* progressSymptoms(epoch: EpochContext, use: FeatureLookup): Gene
   const list = storage.fetcher.overdueList;
   if (list !== undefined)
     yield { code: "change-list-missing", evidence: `waits for the change list ${list}` };
-  const { progress } = use(epochsFeature).snapshots;
+  const progress = host.catchUp.transfer;
   if (progress !== undefined)
     yield {
       code: "catching-up",

@@ -1,10 +1,13 @@
 import { BoundedMap } from "../../../core/base/index.ts";
 import { encode, type Value } from "../../../core/codec/index.ts";
+import type { FollowerPosition } from "../../shared/api/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import type { BatchArchive } from "../store/index.ts";
 
 /** The number of cached responses. Each takes up to a few megabytes. */
 const cachedMax = 4;
+
+type Requester = Partial<Pick<FollowerPosition, "client" | "bytesMax">>;
 
 interface CachedResponse {
   readonly note: string | undefined;
@@ -27,11 +30,11 @@ export class FollowResponseCache {
   /**
    * Returns an encoded response: as many certified batches after `commit` as fit, and the checkpoint `note` if given.
    */
-  after(commit: number, note: string | undefined, client = ""): Promise<Uint8Array> {
-    const key = `${commit} ${this.#batches.tip?.index ?? 0}`;
+  after(commit: number, note: string | undefined, requester: Requester = {}): Promise<Uint8Array> {
+    const key = `${commit} ${this.#batches.tip?.index ?? 0} ${requester.bytesMax}`;
     const cached = this.#cache.get(key);
     const isHit = cached !== undefined && cached.note === note;
-    const bytes = isHit ? cached.bytes : this.#build(commit, note, client);
+    const bytes = isHit ? cached.bytes : this.#build(commit, note, requester);
     this.#cache.set(key, { note, bytes });
     // A failed response is built again for the next request.
     bytes.catch(() => this.#cache.delete(key));
@@ -49,8 +52,12 @@ export class FollowResponseCache {
     return encode(newest === undefined ? commitHeaders : [...commitHeaders, [null, newest]]);
   }
 
-  async #build(commit: number, note: string | undefined, client: string): Promise<Uint8Array> {
-    const range = await this.#limiter.run(client, () => this.#batches.range(commit));
+  async #build(
+    commit: number,
+    note: string | undefined,
+    { client = "", bytesMax }: Requester,
+  ): Promise<Uint8Array> {
+    const range = await this.#limiter.run(client, () => this.#batches.range(commit, bytesMax));
     return encode([this.#batches.protocolAt(commit + 1).rangeValue(range), note ?? null]);
   }
 }

@@ -13,15 +13,15 @@ import { isHeadNewTo } from "./offered-head.ts";
 export class FollowService {
   readonly #network: Network;
   readonly #batches: BatchArchive;
-  readonly #heads: Heads;
-  readonly #notifier: Notifier;
+  readonly #heads: Pick<Heads, "newest" | "leaseS">;
+  readonly #notifier: Pick<Notifier, "until">;
   readonly #responses: FollowResponseCache;
 
   constructor(deps: {
     readonly network: Network;
     readonly batches: BatchArchive;
-    readonly heads: Heads;
-    readonly notifier: Notifier;
+    readonly heads: Pick<Heads, "newest" | "leaseS">;
+    readonly notifier: Pick<Notifier, "until">;
   }) {
     this.#network = deps.network;
     this.#batches = deps.batches;
@@ -74,6 +74,6 @@ export class FollowService {
     await this.#notifier.until(canRespond, wait);
     if (after.isLazy === true) return ok(encodeProgress(this.progress));
     const note = isCurrentEpoch && isNewer() ? head()?.note : undefined;
-    return ok(await this.#responses.after(after.commit, note, after.client));
+    return ok(await this.#responses.after(after.commit, note, after));
   }
 }

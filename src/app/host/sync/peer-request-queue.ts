@@ -16,13 +16,18 @@ const keyOf = (request: LogRequest): string =>
  */
 export class PeerRequestQueue {
   readonly #respond: (request: LogRequest) => Promise<number>;
+  readonly #elapsedMs: () => number;
   /** The last request that was served, and until when its response may be in transit. Bound: one per peer. */
   readonly #served = new Map<Author, { readonly key: string; readonly untilMs: number }>();
   /** Bound: `waitingMax` (4) requests per peer; further ones are dropped, and the peer repeats them. */
   readonly #waiting = new Map<Author, LogRequest[]>();
 
   /** `respond` never rejects. It returns how many more milliseconds its response may need to arrive. */
-  constructor(respond: (request: LogRequest) => Promise<number>) {
+  constructor(
+    respond: (request: LogRequest) => Promise<number>,
+    elapsedMs: () => number = () => performance.now(),
+  ) {
+    this.#elapsedMs = elapsedMs;
     this.#respond = respond;
   }
 
@@ -50,8 +55,8 @@ export class PeerRequestQueue {
   async #serve(request: LogRequest, peer: Author): Promise<void> {
     const key = keyOf(request);
     const last = this.#served.get(peer);
-    if (last?.key === key && performance.now() < last.untilMs) return;
+    if (last?.key === key && this.#elapsedMs() < last.untilMs) return;
     const transitMs = await this.#respond(request);
-    this.#served.set(peer, { key, untilMs: performance.now() + transitMs });
+    this.#served.set(peer, { key, untilMs: this.#elapsedMs() + transitMs });
   }
 }

@@ -26,6 +26,8 @@ export interface FollowerPosition {
   readonly known: number | undefined;
   /** Whether the follower only wants to know this host's progress, once that is ahead of its own. */
   readonly isLazy?: boolean;
+  /** The response should end once it has this many bytes. `undefined` leaves that to this host. */
+  readonly bytesMax?: number | undefined;
   /** The client that the work for this follower is charged to. */
   readonly client: string;
 }
@@ -43,6 +45,8 @@ interface CommitsQuery extends Partial<FollowedEpoch> {
   readonly size?: number;
   readonly lease?: number;
   readonly wait?: number;
+  /** Releases up to 0.4.0 ignore it. */
+  readonly bytes?: number;
   readonly tell?: "headers" | "progress" | undefined;
   readonly by?: string | undefined;
 }

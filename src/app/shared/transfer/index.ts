@@ -7,5 +7,5 @@
  */
 
 export { downloadMany, downloadRange } from "./download.ts";
-export { clientPolicy, hostPolicy, snapshotPolicy, swarmPolicy } from "./policies.ts";
+export { clientPolicy, hostPolicy, swarmPolicy } from "./policies.ts";
 export { outcomeOf, SourceRanking, type TransferLimits } from "./source-ranking.ts";

@@ -75,13 +75,3 @@ export const swarmPolicy: RankingPolicy = {
   ...hostPolicy,
   penalties: { failed: { ...hostBackoff, firstMs: 500 } },
 };
-
-/** The policy of one state transfer. */
-export const snapshotPolicy: RankingPolicy = {
-  ...hostPolicy,
-  penalties: {
-    failed: fixed(avoidedRank, 3000),
-    invalid: fixed(avoidedRank + 1, Number.MAX_SAFE_INTEGER),
-  },
-  isForgiving: false,
-};

@@ -1,59 +1,37 @@
-import type { Author, PublicKey } from "../../../../core/base/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
-import type { Verifier } from "../../../../core/crypto/index.ts";
+import type { SplitGroup } from "../../../../core/split/index.ts";
 import { type LoadedKey, replaceFile } from "../../../../io/files/index.ts";
 import type { Notifier } from "../../../shared/async/index.ts";
-import { every, type Service } from "../../../shared/async/index.ts";
 import { withSplit } from "../../../shared/genesis/index.ts";
-import type { WriterRole } from "../../loop/index.ts";
 import { type HostStore, readHops, storeSplit } from "../../store/index.ts";
-import { SplitReachedError } from "../hops.ts";
-import { fetchSplitGroups } from "./split-groups.ts";
-
-/** Interval at which a host that joined a new group polls for the founding document of that group, milliseconds. */
-const pollEveryMs = 3000;
+import { SplitReachedError } from "./split-reached-error.ts";
 
 interface SplitFollowerDeps {
   readonly network: Network;
-  readonly verifier: Verifier;
   readonly nodeKey: LoadedKey;
   readonly genesisFile: string;
   readonly genesisText: string;
   readonly store: HostStore;
   readonly notifier: Notifier;
-  readonly writer: Pick<WriterRole, "hasLeft">;
   readonly fatal: (error: unknown) => void;
 }
 
 /** Moves a writer into the group that it joined, once all members of the group have founded it. */
-export class SplitFollower implements Service {
+export class SplitFollower {
   readonly #deps: SplitFollowerDeps;
+  #isMoving = false;
 
   constructor(deps: SplitFollowerDeps) {
     this.#deps = deps;
   }
 
-  start(signal: AbortSignal): void {
-    void every(pollEveryMs, signal, () => this.#poll());
-  }
-
-  async #poll(): Promise<void> {
-    const { network, nodeKey, writer } = this.#deps;
-    if (!writer.hasLeft) return;
-    for (const { http, nodeKey: key } of network.writers) {
-      const document = key === nodeKey.publicKey ? undefined : await this.#fetchOwnGroup(http);
-      if (document !== undefined) return this.follow(document, true);
-    }
-  }
-
-  /** Fetches the founding document of this host's new group from a server. */
-  async #fetchOwnGroup(http: string): Promise<Uint8Array | undefined> {
+  /** Takes the groups that another host knows. This host follows the one that it has joined. */
+  onGroups(groups: readonly SplitGroup[]): void {
     const { network, nodeKey } = this.#deps;
-    const keyOf = (author: Author): PublicKey | undefined => network.writers[author]?.nodeKey;
-    const groups = await fetchSplitGroups(http, this.#deps);
-    return groups.find(({ members }) =>
-      members.some((member) => keyOf(member) === nodeKey.publicKey),
-    )?.wire;
+    const own = groups.find(({ members }) =>
+      members.some((member) => network.writers[member]?.nodeKey === nodeKey.publicKey),
+    );
+    if (own !== undefined) void this.follow(own.wire, true);
   }
 
   /**
@@ -64,7 +42,8 @@ export class SplitFollower implements Service {
     const { network, store, notifier, genesisFile, genesisText, fatal } = this.#deps;
     try {
       if (storeSplit(store.state, wire)) notifier.notify();
-      if (!isMine) return;
+      if (!isMine || this.#isMoving) return;
+      this.#isMoving = true;
       const hops = [...readHops(store.state, network)];
       await replaceFile(genesisFile, withSplit(genesisText, wire, hops), { mode: 0o644 });
       await store.state.flushed();

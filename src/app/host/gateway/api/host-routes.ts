@@ -124,11 +124,12 @@ function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): v
         "this host has no free follower slot; follow another host",
       );
     const isLazy = mode === "progress";
+    const bytesMax = parseNatural(query["bytes"]);
     return waiters.run(request, reply, async (wait) => {
       return sendBytes(
         reply,
         await currentHost().follow(
-          { commit, size, leaseS, isLazy, client, ...parseEpochPosition(query) },
+          { commit, size, leaseS, isLazy, bytesMax, client, ...parseEpochPosition(query) },
           wait,
         ),
       );

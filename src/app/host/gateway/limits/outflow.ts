@@ -2,6 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import { limits } from "../../../../core/base/index.ts";
 import { originOf } from "../../../../io/dial/index.ts";
 import { Limiter } from "../../../shared/async/index.ts";
+import { type WriterOrigins, writerOrigins } from "./connections.ts";
 
 /** The more slots are in use, the less a further response holds in memory. */
 const tiers = [
@@ -32,15 +33,21 @@ interface ActiveResponse {
  * are taken, a new response gets the slot of a stalled one, preferably from the origin with the most responses.
  */
 export class Outflow {
-  /** Bound: `httpFlowsMax` slots. A further response evicts one that has stalled for 30 s, or else gets 503. */
+  /** Bound: `httpFlowsMax` slots, and one response per writer. A further response evicts one that has stalled for 30 s, or else gets 503. */
   readonly #byOrigin = new Map<string, Set<ActiveResponse>>();
   readonly #slotsMax: number;
   readonly #now: () => number;
+  readonly #writers: WriterOrigins;
   #slotsUsed = 0;
   /** Any number may wait, because a response that has started must not be refused. */
   readonly #reads = new Limiter(concurrentReads, Number.POSITIVE_INFINITY);
 
-  constructor(slotsMax: number = limits.httpFlowsMax, now: () => number = () => performance.now()) {
+  constructor(
+    slotsMax: number = limits.httpFlowsMax,
+    now: () => number = () => performance.now(),
+    writers: WriterOrigins = writerOrigins,
+  ) {
+    this.#writers = writers;
     this.#slotsMax = slotsMax;
     this.#now = now;
   }
@@ -57,8 +64,11 @@ export class Outflow {
       bytes === "buffer"
         ? Math.min(1, bufferBytes / limits.blobChunkBytes)
         : Math.max(1, Math.ceil(bytes / limits.blobChunkBytes));
-    while (this.#slotsUsed + slots > this.#slotsMax) if (!this.#abortStalled()) return undefined;
     const origin = originOf(ip);
+    // A writer that catches up asks for one large response at a time, and always gets it.
+    const isReserved = (this.#byOrigin.get(origin)?.size ?? 0) < this.#writers.countAt(origin);
+    while (!isReserved && this.#slotsUsed + slots > this.#slotsMax)
+      if (!this.#abortStalled()) return undefined;
     const responses = this.#byOrigin.get(origin) ?? new Set();
     this.#byOrigin.set(origin, responses);
     const response: ActiveResponse = { slots, abort, lastProgressMs: this.#now() };

@@ -1,6 +1,6 @@
 import { inspect } from "node:util";
 import { kindName } from "../../../../core/accountability/index.ts";
-import { type Digest, unreachable } from "../../../../core/base/index.ts";
+import { type Digest, type Fault, unreachable } from "../../../../core/base/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../../../core/consensus/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import {
@@ -190,6 +190,11 @@ export class SharedEffects {
         return log.info({ epoch: event.epoch }, "a quorum has the snapshot of this epoch");
     }
   }
+}
+
+/** Counts a response of a source that does not verify. */
+export function countInvalid(metrics: EpochStorage["metrics"], source: string, fault: Fault): void {
+  metrics.verifyFailures.inc({ peer: metrics.sources.labelFor(source), kind: fault.code });
 }
 
 function* updateRecordsOf({ payloads }: AcceptedBatch): Generator<Uint8Array> {

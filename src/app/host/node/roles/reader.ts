@@ -1,6 +1,5 @@
-import { type Fault, ok, Prng, type PublicKey, type Result } from "../../../../core/base/index.ts";
-import type { Broadcast, BroadcastOptions, Progress } from "../../../../core/broadcast/index.ts";
-import { lineageOf, type Network } from "../../../../core/committee/index.ts";
+import { type Fault, Prng, type PublicKey, type Result } from "../../../../core/base/index.ts";
+import type { Broadcast, BroadcastOptions } from "../../../../core/broadcast/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import type { MirrorEvent, MirrorState } from "../../../../core/mirror/index.ts";
 import type {
@@ -8,24 +7,25 @@ import type {
   FollowerHost,
   FollowerInput,
 } from "../../../../core/replica/index.ts";
-import type { FollowedEpoch, OpinionRow } from "../../../shared/api/index.ts";
+import type { SplitGroup } from "../../../../core/split/index.ts";
+import type { OpinionRow } from "../../../shared/api/index.ts";
 import { FairQueue, fetchingBytesMax, type Service } from "../../../shared/async/index.ts";
 import type { Symptom } from "../../../shared/health/index.ts";
-import { ServerError, type SsrfGuard } from "../../../shared/http/index.ts";
-import { fetchSplitGroups, SplitReachedError } from "../../committee/index.ts";
+import type { SsrfGuard } from "../../../shared/http/index.ts";
+import { SplitReachedError } from "../../committee/index.ts";
 import { ignoreWrongSize, type Need } from "../../content/index.ts";
 import type { Neighbours } from "../../discovery/index.ts";
-import { type DelegatedEffect, HostLoop, type ReaderRole } from "../../loop/index.ts";
+import { type DelegatedEffect, HostLoop, type Role } from "../../loop/index.ts";
 import {
-  type CommitConsumer,
-  CommitPoller,
-  type FollowResponse,
+  CommitGate,
+  type Contact,
   fetchOlderHead,
   readBack,
   SourceOpinions,
+  type SyncRole,
 } from "../../sync/index.ts";
 import { type EpochStorage, rememberSplit } from "../epoch-storage.ts";
-import { SharedEffects } from "./effects.ts";
+import { countInvalid, SharedEffects } from "./effects.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** Accepted updates are prefetched while order time is at most this far behind, milliseconds. */
@@ -34,17 +34,16 @@ const prefetchLagMaxMs = 60_000;
 /** Two long polls without a response mean that a reader is cut off, milliseconds. */
 const silenceMsMax = 40_000;
 
-/** Runs a reader: requests new commits from its sources, verifies and executes them, and serves the result. */
-export class Reader implements ReaderRole, Service {
+/** Runs a reader: verifies and executes the commits of its sources, and serves the result. */
+export class Reader implements Role, SyncRole, Service {
   readonly #storage: EpochStorage;
   readonly #machine: FollowerHost;
   readonly #shared: SharedEffects;
   /** Bound: the configured sources; constant. */
   readonly #sources: readonly string[];
-  readonly #broadcast: Broadcast;
-  readonly #poller: CommitPoller;
+  readonly commits: CommitGate;
+  readonly polling: NonNullable<SyncRole["polling"]>;
   readonly #verifier: Verifier;
-  readonly #newest: Network;
   readonly #ssrfGuard: SsrfGuard | undefined;
   readonly #advanceEpoch: () => void;
   /**
@@ -54,17 +53,9 @@ export class Reader implements ReaderRole, Service {
   readonly #splits = new Map<string, string>();
   readonly #opinions: SourceOpinions;
   readonly #loop: HostLoop<FollowerInput, FollowerEffect>;
-  /**
-   * Source → callback for when its response is processed. Bound: the *f* + 1 sources that are queried at once; an entry
-   * is removed once its response is processed.
-   */
-  readonly #processing = new Map<string, (result: Result<void>) => void>();
   #upstream: string | undefined;
-  /** Whether the state machine has started. Other hosts may announce new commits before that. */
-  #isStarted = false;
-  /** Whether requests for new commits are paused, because a state snapshot may take this host further. */
-  isPaused = false;
-  mayLackHistory = false;
+  /** Whether this host has reached the end of the epoch, or is stopping. */
+  #isFinished = false;
   /** Configured sources that had nothing newer. Bound: the configured sources. */
   readonly #withoutNewCommits = new Set<string>();
   /** Calls for an older checkpoint since the running request for one began; 0 if none is running. */
@@ -85,13 +76,10 @@ export class Reader implements ReaderRole, Service {
       /** Further hosts to follow; `undefined` if the operator chose the sources. */
       readonly neighbours: Neighbours | undefined;
       readonly verifier: Verifier;
-      /** The network in the newest epoch that this host knows. */
-      readonly newest: Network;
       readonly advanceEpoch: () => void;
     },
   ) {
     this.#advanceEpoch = options.advanceEpoch;
-    this.#newest = options.newest;
     this.#storage = storage;
     this.#machine = options.machine;
     this.#shared = new SharedEffects(storage, this, options.verifier);
@@ -105,39 +93,40 @@ export class Reader implements ReaderRole, Service {
       perform: (effect) => this.#perform(effect),
       synced: (seconds) => storage.metrics.syncSeconds.observe(seconds),
       onFatal: async (error) => {
-        this.#poller.abort();
+        this.#finish();
         await storage.terminate(error);
       },
     });
     const { neighbours } = options;
     this.#ssrfGuard = neighbours?.ssrfGuard;
-    this.#broadcast = options.broadcast({
-      bootstrapPeers: options.sources,
-      neighbours: () => neighbours?.urls ?? [],
-      isTrusted: storage.isTrusted,
+    const { machine } = options;
+    this.commits = new CommitGate({
+      ...storage,
+      machine,
+      push: (input) => this.#loop.push(input),
+      beforeCommits: () => storage.skips.beforeCommits(),
+    });
+    const reader = this;
+    this.polling = {
+      broadcast: options.broadcast({
+        bootstrapPeers: options.sources,
+        neighbours: () => neighbours?.urls ?? [],
+        isTrusted: storage.isTrusted,
+        random: new Prng(Math.floor(Math.random() * 2 ** 32)),
+        // One more than may be faulty, so that at least one of them responds.
+        followedMax: storage.network.faults.f + 1,
+      }),
+      followerName: neighbours?.followerName,
+      get isReady() {
+        return reader.#upstream !== undefined;
+      },
       onWithheld: () => neighbours?.renew(),
-      random: new Prng(Math.floor(Math.random() * 2 ** 32)),
-      // One more than may be faulty, so that at least one of them responds.
-      followedMax: storage.network.faults.f + 1,
-    });
-    this.#poller = new CommitPoller({
-      broadcast: this.#broadcast,
-      consumer: this.#responseHandler,
-      log: storage.log,
-      neighbours,
-    });
+    };
   }
 
   /** Sources that this reader follows. The first one sends new commits; the others only announce them. */
   get followed(): readonly string[] {
-    return this.#broadcast.followed;
-  }
-
-  /** Handles a host's report of its progress. It is ignored if the operator configured the sources. */
-  onPeerProgress(url: string, progress: Progress): void {
-    if (this.#ssrfGuard === undefined) return;
-    this.#broadcast.onClaim(url, progress, Date.now());
-    this.#poller.poll();
+    return this.polling.broadcast.followed;
   }
 
   get state(): MirrorState {
@@ -162,12 +151,16 @@ export class Reader implements ReaderRole, Service {
         code: "no-source",
         evidence: this.#problem?.evidence ?? "starting: no source has responded yet",
       };
-    if (silentMs < silenceMsMax || this.isPaused) return this.#problem;
+    if (silentMs < silenceMsMax) return this.#problem;
     return {
       code: "no-source",
       evidence:
         this.#problem?.evidence ?? `no source has responded for ${Math.round(silentMs / 1000)} s`,
     };
+  }
+
+  get isHalted(): boolean {
+    return this.#halted !== undefined || this.#isFinished;
   }
 
   /** Stops requesting new commits, and reports `reason` as the problem. */
@@ -186,10 +179,6 @@ export class Reader implements ReaderRole, Service {
       { code: fault.code, reason: fault.detail },
       "this host executes nothing more, and keeps serving what it has",
     );
-  }
-
-  get lastCommit(): number {
-    return this.#machine.lastCommit.index;
   }
 
   resumeExecution(): void {
@@ -243,7 +232,7 @@ export class Reader implements ReaderRole, Service {
   }
 
   onEpoch(): void {
-    if (this.#poller.signal.aborted) return;
+    if (this.#isFinished) return;
     if (this.#isOver) this.#advance();
   }
 
@@ -251,22 +240,23 @@ export class Reader implements ReaderRole, Service {
     return this.#storage.heads.isOver(this.state);
   }
 
+  #finish(): void {
+    this.#isFinished = true;
+    this.commits.stop();
+  }
+
   #advance(): void {
-    this.#poller.abort();
+    this.#finish();
     this.#advanceEpoch();
   }
 
   start(): void {
     this.#storage.decryptor.resume(this.state);
     this.#loop.push({ type: "start" });
-    this.#isStarted = true;
-    this.#poller.poll();
   }
 
   async stop(): Promise<void> {
-    this.#poller.abort();
-    for (const resolve of this.#processing.values()) resolve(ok(undefined));
-    await this.#poller.stop();
+    this.#finish();
     await this.#loop.stop();
   }
 
@@ -275,7 +265,7 @@ export class Reader implements ReaderRole, Service {
       case "batches-needed":
         return this.#readBack(effect);
       case "commits-processed":
-        return this.#onProcessed(effect.source, effect.fault);
+        return this.commits.onProcessed(effect);
       case "certified":
         this.#shared.perform(effect);
         // Deferred until all effects of this loop iteration are performed.
@@ -294,75 +284,26 @@ export class Reader implements ReaderRole, Service {
 
   // ── following ──
 
-  /**
-   * This reader's progress. It includes a checkpoint that was received and cannot be compared yet, so that it is not
-   * requested again.
-   */
-  get progress(): Progress {
-    const { heads, network } = this.#storage;
-    const compared = { size: heads.newest?.due.size ?? 0, leaseS: heads.leaseS };
-    const { waiting, lastCommit } = this.#machine;
-    const { size, leaseS } =
-      waiting !== undefined && waiting.size > compared.size ? waiting : compared;
-    return { epoch: network.epoch, commit: lastCommit.index, size, leaseS };
-  }
-
-  get #responseHandler(): CommitConsumer {
-    const reader = this;
-    return {
-      protocol: this.#storage.network.consensus,
-      get progress() {
-        return reader.progress;
-      },
-      get followedEpoch() {
-        return reader.#followedEpoch;
-      },
-      get mayRequest() {
-        return reader.#isStarted && !reader.isPaused && reader.#halted === undefined;
-      },
-      get isReady() {
-        return reader.#upstream !== undefined;
-      },
-      get isBehind() {
-        return reader.#machine.isBehind;
-      },
-      apply: (source, news) => this.#process(source, news),
-      onNoCommits: (source) => this.#onUpToDate(source),
-      onNoResponse: async (source, error) => {
-        this.#opinions.recordNoResponse(source, error);
-        if (!(error instanceof ServerError)) return;
-        await this.#onRefusal(source, error.code).catch((reason) =>
-          this.#storage.terminate(reason),
-        );
-      },
-      onInvalid: (source, fault) => this.#onInvalidResponse(source, fault),
-      onIdle: () => {
-        if (this.#opinions.hasNoHealthySource && !this.isPaused)
+  onContact(source: string, contact: Contact): void {
+    switch (contact.kind) {
+      case "verified":
+        return this.#onVerified(source);
+      case "nothing-new":
+        return this.#onUpToDate(source);
+      case "invalid":
+        return this.#onInvalidResponse(source, contact.fault);
+      case "failed":
+        this.#opinions.recordNoResponse(source, contact.error);
+        if (this.#opinions.hasNoHealthySource && this.followed.every((other) => other === source))
           this.#problem ??= { code: "no-source", evidence: "no source responds" };
-      },
-    };
+    }
   }
 
-  async #onRefusal(source: string, code: string): Promise<void> {
-    if (code === "OTHER_GROUP") await this.#fetchSplits(source);
-    if (code === "HISTORY_GONE" && this.#sources.includes(source)) this.mayLackHistory = true;
-    // The snapshot that replaces the history may be of an epoch that this host does not know yet.
-    if (code === "OTHER_EPOCH" || code === "HISTORY_GONE")
-      await this.#storage.discovery.fetchFrom(source, this.#ssrfGuard);
-  }
-
-  /**
-   * Fetches the founding documents of splits from a source that follows another group, and stores those that verify.
-   */
-  async #fetchSplits(source: string): Promise<void> {
-    const { network } = this.#storage;
-    const verifier = this.#verifier;
-    const ssrfGuard = this.#ssrfGuard;
-    const { signal } = this.#poller;
-    for (const split of await fetchSplitGroups(source, { network, verifier, ssrfGuard, signal })) {
-      const { group, members, wire } = split;
+  onSplits(groups: readonly SplitGroup[]): void {
+    const { writers } = this.#storage.network;
+    for (const { group, members, wire } of groups) {
       rememberSplit(this.#storage, wire);
-      const names = members.map((author) => network.writers[author]?.name);
+      const names = members.map((author) => writers[author]?.name);
       this.#splits.set(group, `${names.join(", ")}: ${group.slice(0, 16)}`);
     }
   }
@@ -375,12 +316,6 @@ export class Reader implements ReaderRole, Service {
   /** This reader's opinions on its sources. */
   opinions(): readonly Omit<OpinionRow, "by">[] {
     return this.#opinions.rows();
-  }
-
-  get #followedEpoch(): FollowedEpoch {
-    const { group, epoch } = this.#storage.network;
-    const known = lineageOf(this.#newest).findLast((one) => one.group === group)?.epoch ?? epoch;
-    return { group, epoch, known };
   }
 
   /** While content is behind the newest checkpoint, serves an older checkpoint whose content is complete. */
@@ -402,40 +337,26 @@ export class Reader implements ReaderRole, Service {
           archive.storeCheckpoint(older.due.size, older.note);
           heads.onOlderHead(older);
         }
-        if (isOutdated && !this.#poller.signal.aborted) this.#serveOlderCheckpoint();
+        if (isOutdated && !this.#isFinished) this.#serveOlderCheckpoint();
       })
       .catch(terminate);
   }
 
-  /** Processes a response. Resolves once its records are durable and its effects performed. */
-  async #process(source: string, { range, note }: FollowResponse): Promise<Result<void>> {
-    await this.#storage.skips.beforeCommits();
-    if (this.#poller.signal.aborted) return ok(undefined);
-    const processed = new Promise<Result<void>>((resolve) => this.#processing.set(source, resolve));
-    this.#loop.push({ type: "commits", source, range, note: note ?? undefined });
-    return processed;
-  }
-
-  #onProcessed(source: string, fault: Fault | undefined): void {
-    if (fault === undefined) {
-      this.#upstream = source;
-      this.#contactMs = performance.now();
-      this.#opinions.record(source, "ok", "its responses verify");
-      this.#problem = undefined;
-      this.#broadcast.onProgress(this.progress);
-    }
-    this.#processing.get(source)?.(
-      fault === undefined ? ok(undefined) : { ok: false, error: fault },
-    );
-    this.#processing.delete(source);
+  #onVerified(source: string): void {
+    const isFirst = this.#upstream === undefined;
+    this.#upstream = source;
+    this.#contactMs = performance.now();
+    this.#opinions.record(source, "ok", "its responses verify");
+    this.#problem = undefined;
+    if (isFirst) this.#serveOlderCheckpoint();
   }
 
   /** Advances if this epoch has no more batches: to the next epoch, or to a group that split off. */
   #endIfReached(): void {
-    if (!this.#machine.isAtEnd || this.#poller.signal.aborted) return;
-    const isSplit = !this.#isOver && this.#newest.group !== this.#storage.network.group;
+    if (!this.#machine.isAtEnd || this.#isFinished) return;
+    const isSplit = !this.#isOver && this.#storage.newest.group !== this.#storage.network.group;
     if (!isSplit) return this.#advance();
-    this.#poller.abort();
+    this.#finish();
     void this.#storage.terminate(new SplitReachedError());
   }
 
@@ -453,12 +374,7 @@ export class Reader implements ReaderRole, Service {
   }
 
   #onInvalidResponse(source: string, fault: Fault): void {
-    const { metrics } = this.#storage;
-    metrics.verifyFailures.inc({ peer: metrics.sources.labelFor(source), kind: fault.code });
-    this.#storage.log.warn(
-      { source, code: fault.code, detail: fault.detail },
-      "follow: the source's response does not verify",
-    );
+    countInvalid(this.#storage.metrics, source, fault);
     this.#opinions.record(source, "suspected", `its response does not verify: ${fault.detail}`);
     this.#problem = {
       code: "source-invalid",

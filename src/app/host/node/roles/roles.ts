@@ -23,18 +23,22 @@ import {
   SplitFollower,
 } from "../../committee/index.ts";
 import { type Config, splitEndpoint, version } from "../../config/index.ts";
+import { writerOrigins } from "../../gateway/index.ts";
 import { type UploadService, Witness } from "../../publishing/index.ts";
 import { unorderedUpdates } from "../../retention/index.ts";
 import { canListen } from "../../setup/index.ts";
+import type { CatchUp } from "../../sync/index.ts";
 import { type EpochStorage, executionView } from "../epoch-storage.ts";
 import type { HostContext } from "../host-context.ts";
 import { Reader } from "./reader.ts";
+import { syncPorts } from "./system-clock.ts";
 import { Writer } from "./writer.ts";
 
 /** What a running host offers to each of its epochs. */
 export interface EpochHost extends HostContext {
   /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
   readonly uploads: UploadService;
+  readonly catchUp: CatchUp;
   /** Terminates the host. */
   readonly fatal: (error: unknown) => void;
   /**
@@ -99,18 +103,15 @@ export async function openWriter(
   writer.events
     .on("split", (wire, isMine) => void splits.follow(wire, isMine))
     .on("epoch", () => epochEnd.poll())
-    .on(
-      "otherEpoch",
-      (peer) =>
-        void storage.discovery.fetchFrom(defined(network.writers[peer], "a peer is a writer").http),
-    )
+    .on("groups", (groups) => splits.onGroups(groups))
+    .on("lag", () => host.catchUp.hint())
     .on("complete", (changes) => void auditor.onPublished(changes));
   const consents: Service = {
     start: () => restoreConsents({ network, nodeKey, verifier, dataDirectory }, writer),
   };
   return {
     context: { role: writer, writer, reader: undefined },
-    services: [writer, consents, splits, epochEnd, hopPusher({ ...deps, self }), auditor],
+    services: [writer, consents, epochEnd, hopPusher({ ...deps, self, ports: syncPorts }), auditor],
   };
 }
 
@@ -176,6 +177,7 @@ function linkOptions(
           log.info({ peer: network.writers[peer]?.name, release }, "a peer runs another release");
         writer.push({ type: "peer-up", peer, session });
       },
+      located: (peer, ip) => writerOrigins.set(peer, ip),
       down: (peer, reason) => {
         log.info({ peer: network.writers[peer]?.name, reason }, "link down");
         writer.push({ type: "peer-down", peer });
@@ -204,7 +206,7 @@ export function openReader(
   },
 ): OpenRole {
   const { config, neighbours, nodeKey, verifier, advanceEpoch } = host;
-  const { network, newest, sources } = storage;
+  const { network, sources } = storage;
   const { recovery, until, broadcast, contested } = options;
   const unsupported = unsupportedProtocol(recovery.state);
   const machine = new FollowerHost({
@@ -220,7 +222,6 @@ export function openReader(
     machine,
     verifier,
     broadcast,
-    newest,
     advanceEpoch,
     sources,
     neighbours: usesNeighbours ? neighbours : undefined,

@@ -1,4 +1,6 @@
+import { call } from "../../../shared/api/index.ts";
 import type { LoopClock } from "../../loop/index.ts";
+import type { SyncPorts } from "../../sync/index.ts";
 
 /** This machine's time, for the host loop. */
 export const systemClock: LoopClock = {
@@ -10,3 +12,6 @@ export const systemClock: LoopClock = {
   },
   arrived: () => new Promise((resolve) => setImmediate(resolve)),
 };
+
+/** Real time and real HTTP, for catching up. */
+export const syncPorts: SyncPorts = { clock: systemClock, call };

@@ -27,7 +27,7 @@ import type {
   SplitRequest,
   WriterHost,
 } from "../../../../core/replica/index.ts";
-import type { SplitPlan } from "../../../../core/split/index.ts";
+import type { SplitGroup, SplitPlan } from "../../../../core/split/index.ts";
 import type { Links } from "../../../../io/transport/index.ts";
 import type { AppendedRecord, WitnessReport } from "../../../shared/api/index.ts";
 import type { Service, Wait } from "../../../shared/async/index.ts";
@@ -35,10 +35,17 @@ import { type DelegatedEffect, HostLoop, type WriterRole } from "../../loop/inde
 import { HeldUpdates, type UploadWriter, type Witness } from "../../publishing/index.ts";
 import type { LoggedUpdate } from "../../retention/index.ts";
 import type { LogRequest } from "../../store/index.ts";
-import { AppendGate, PeerRequestQueue, readBack } from "../../sync/index.ts";
+import {
+  AppendGate,
+  CommitGate,
+  type Contact,
+  PeerRequestQueue,
+  readBack,
+  type SyncRole,
+} from "../../sync/index.ts";
 import type { EpochStorage } from "../epoch-storage.ts";
 import { Bans } from "./bans.ts";
-import { SharedEffects } from "./effects.ts";
+import { countInvalid, SharedEffects } from "./effects.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** After a response of this size, the next one to the same peer waits until the link has taken it. */
@@ -53,14 +60,16 @@ interface WriterEvents {
   split: [wire: Uint8Array, isMine: boolean];
   /** The epoch may be ending, or over. */
   epoch: [];
-  /** A peer is in an earlier or a later epoch. */
-  otherEpoch: [peer: Author];
+  /** This host has signed a split, and another host knows these groups. */
+  groups: [groups: readonly SplitGroup[]];
+  /** A peer is in another epoch, or seems to have later batches. */
+  lag: [];
   /** All content of a published change list is stored. */
   complete: [changes: Digest];
 }
 
 /** Runs a writer: its event loop, its links, and the fetching of updates for which it orders `held`. */
-export class Writer implements WriterRole, UploadWriter, Service {
+export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
   readonly #storage: EpochStorage;
   readonly #machine: WriterHost;
   readonly #loop: HostLoop;
@@ -89,6 +98,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
   readonly #planWaiters: ((plan: Result<SplitPlan>) => void)[] = [];
   /** The updates that its log held unordered at the start. */
   readonly recovered: readonly LoggedUpdate[];
+  readonly commits: CommitGate;
   readonly events: EventEmitter<WriterEvents> = new EventEmitter();
 
   constructor(
@@ -115,6 +125,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
       storage.notifier,
       (client, sequence) => storage.archive.recordPosition(client, sequence) !== undefined,
     );
+    this.commits = new CommitGate({ ...storage, machine, push: (input) => this.push(input) });
     this.#shared = new SharedEffects(storage, this, verifier);
     this.#updates = new HeldUpdates({
       ...storage,
@@ -146,6 +157,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
 
   async stop(): Promise<void> {
     this.#witness.stop();
+    this.commits.stop();
     await this.#loop.stop();
     for (const resolve of this.#opinionWaiters.splice(0)) resolve([]);
     for (const resolve of this.#planWaiters.splice(0))
@@ -257,6 +269,10 @@ export class Writer implements WriterRole, UploadWriter, Service {
         return void readBack(this.#storage, effect).then((batches) =>
           this.push({ type: "batches", batches }),
         );
+      case "commits-processed":
+        return this.commits.onProcessed(effect);
+      case "lag":
+        return void this.events.emit("lag");
       case "opinions-signed":
         return this.#opinionWaiters.shift()?.(effect.statements);
       case "split-proposed":
@@ -298,7 +314,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
    */
   #ban(peer: Author, code: string): void {
     if (code === "OTHER_EPOCH") {
-      this.events.emit("otherEpoch", peer);
+      this.events.emit("lag");
       return this.#links?.ban(peer, otherEpochMs, code);
     }
     const { network, metrics, log } = this.#storage;
@@ -307,6 +323,16 @@ export class Writer implements WriterRole, UploadWriter, Service {
     metrics.disconnects.inc({ peer: name });
     log.warn({ peer: name, code, forMs }, "peer misbehaves; link closed");
     this.#links?.ban(peer, forMs, code);
+  }
+
+  // ── callbacks from catching up ──
+
+  onSplits(groups: readonly SplitGroup[]): void {
+    if (this.hasLeft) this.events.emit("groups", groups);
+  }
+
+  onContact(source: string, contact: Contact): void {
+    if (contact.kind === "invalid") countInvalid(this.#storage.metrics, source, contact.fault);
   }
 
   // ── callbacks from execution ──

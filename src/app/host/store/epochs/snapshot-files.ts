@@ -21,10 +21,18 @@ export function historyListName(snapshot: Digest): Digest {
 export class SnapshotFiles {
   readonly #files: FileSystem;
   readonly #directory: string;
+  #exclusive: Promise<unknown> = Promise.resolve();
 
   constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
     this.#directory = join(dataDirectory, "snapshots");
+  }
+
+  /** Runs work after all earlier such work. Pieces must not be removed while an installation checks them. */
+  exclusively<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#exclusive.then(work);
+    this.#exclusive = done.catch(() => undefined);
+    return done;
   }
 
   /** Reads a piece or a list; `undefined` if the file is missing or damaged. Throws errors of the disk. */

@@ -171,18 +171,22 @@ function lastExecutedBatch(state: Pick<StateStore, "get">): number {
 
 /**
  * Schedules a snapshot to be installed when this host restarts. From then on the host cannot run without it, so all
- * pieces are checked once more. Returns false if one is missing.
+ * pieces are checked once more. Returns false if one is missing, or the snapshot is no longer wanted by then.
  */
-export async function scheduleInstall(
+export function scheduleInstall(
   { state, snapshots }: SnapshotStores,
   snapshot: EpochSnapshot,
+  isWanted: () => boolean = () => true,
 ): Promise<boolean> {
-  const list = await readPieceList(snapshots, snapshot);
-  if (!list.ok || !(await hasAllPieces(snapshots, list.value))) return false;
-  await snapshots.sync();
-  state.write([[logKeys.transfer, encodeSnapshotRef(snapshot)]]);
-  await state.flushed();
-  return true;
+  return snapshots.exclusively(async () => {
+    const list = await readPieceList(snapshots, snapshot);
+    if (!list.ok || !(await hasAllPieces(snapshots, list.value))) return false;
+    await snapshots.sync();
+    if (!isWanted()) return false;
+    state.write([[logKeys.transfer, encodeSnapshotRef(snapshot)]]);
+    await state.flushed();
+    return true;
+  });
 }
 
 /** Returns the snapshot whose installation is scheduled but unfinished. It must finish before the data are used. */

@@ -155,8 +155,17 @@ export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochS
   return [readOfferedSnapshot(state) ?? [], readUnconfirmedSnapshot(state) ?? []].flat();
 }
 
-/** Removes pieces that belong to no stored snapshot. While the list of one is damaged, it removes nothing. */
-export async function removeOrphanedPieces({ state, snapshots }: SnapshotStores): Promise<void> {
+/**
+ * Removes pieces that belong to no stored snapshot. While the list of one is damaged, or an installation is scheduled, it
+ * removes nothing.
+ */
+export function removeOrphanedPieces(stores: SnapshotStores): Promise<void> {
+  return stores.snapshots.exclusively(async () => {
+    if (stores.state.get(logKeys.transfer) === undefined) await removeOrphans(stores);
+  });
+}
+
+async function removeOrphans({ state, snapshots }: SnapshotStores): Promise<void> {
   const retained = new Set<Digest>();
   for (const snapshot of storedSnapshots(state)) {
     const list = await readPieceList(snapshots, snapshot);

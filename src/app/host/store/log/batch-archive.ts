@@ -21,7 +21,7 @@ const certificateEvery = { batches: 50, bytes: 1 << 20 };
  */
 const chainBytesMax = Math.min(limits.syncBytesMax, 8 * limits.decodeItemsMax);
 /** Most batches in one response. This many let a lagging host catch up faster than the others advance. */
-const batchesPerResponseMax = 500;
+const batchesPerResponseMax = (): number => Math.floor(limits.syncCommitsMax / 2);
 
 type LogReader = Pick<RecordLog, "read">;
 type StoredRecord = Awaited<ReturnType<LogReader["read"]>>;
@@ -91,7 +91,7 @@ export class BatchArchive {
     this.#lastStoredIndex ??= this.#newestStoredIndex();
     const previous = this.#newest;
     // The previous one stays if this one is too far for a response, or cannot be served yet.
-    const isFar = index > this.#lastStoredIndex + batchesPerResponseMax;
+    const isFar = index > this.#lastStoredIndex + batchesPerResponseMax();
     if (previous !== undefined && (isFar || (!this.has(index) && this.#has(previous))))
       this.#state.write([[logKeys.certificate(previous.index), previous.bytes]]);
     if (index > (previous?.index ?? 0)) {
@@ -131,32 +131,49 @@ export class BatchArchive {
 
   /**
    * Returns batches after `after`, and the certificate of the last one. The first batches come with their parts, as
-   * many as fit in a response; the others only link them to the certificate. Empty if this host has nothing certified
+   * many as fit `bytesMax`, and at least one; the others only link them to the certificate. Empty if this host has nothing certified
    * after `after`.
    */
-  async range(after: number): Promise<BatchRange> {
-    const { last, protocol } = this.#spanAt(after + 1);
-    const end = Number.isFinite(last) ? { index: last, bytes: undefined } : undefined;
+  async range(after: number, bytesMax: number = limits.syncBytesMax): Promise<BatchRange> {
+    const { last: index, protocol } = this.#spanAt(after + 1);
+    const end = Number.isFinite(index) ? { index, bytes: undefined } : undefined;
     const certificates = this.#certificatesFor(after);
     for (const certificate of certificates.length === 0 && end ? [end] : certificates) {
       // The last batch of an epoch or group is certified by the document that founds the next one.
-      const { index, bytes } =
-        end !== undefined && end.index <= certificate.index ? end : certificate;
-      const batches = await this.#readChain(after, index);
-      const range = batches && protocol.rangeOf(batches, bytes);
-      if (range?.ok) return range.value;
+      const last = end !== undefined && end.index <= certificate.index ? end : certificate;
+      const range = await this.#rangeUntil(last, { after, bytesMax });
+      if (range !== undefined) return range;
     }
     const empty = protocol.rangeOf([], undefined);
     assert(empty.ok, "an empty range reads nothing");
-    return (await this.#selfCertifiedRange(after)) ?? empty.value;
+    return (await this.#selfCertifiedRange(after, bytesMax)) ?? empty.value;
+  }
+
+  async #rangeUntil(
+    last: { readonly index: number; readonly bytes: Uint8Array | undefined },
+    { after, bytesMax }: Readonly<Record<"after" | "bytesMax", number>>,
+  ): Promise<BatchRange | undefined> {
+    const batches = await this.#readChain({ after, last: last.index, bytesMax });
+    if (batches === undefined) return undefined;
+    const { index, bytes } = this.#nearestCertificate(after, batches) ?? last;
+    const range = this.#spanAt(after + 1).protocol.rangeOf(batches.slice(0, index - after), bytes);
+    return range.ok ? range.value : undefined;
+  }
+
+  /** Returns a certificate that covers all batches with parts by a shorter chain, if one is stored. */
+  #nearestCertificate(after: number, batches: readonly LoggedBatch[]): Certificate | undefined {
+    const complete = batches.findIndex(({ parts }) => parts === undefined);
+    if (complete < 0) return undefined;
+    const until = after + batches.length - 1;
+    return this.#findCertificate({ after: after + complete - 1, until, reverse: false });
   }
 
   /** A rebuilt state has no certificates. This takes one from the batches, for a follower that is far behind. */
-  async #selfCertifiedRange(after: number): Promise<BatchRange | undefined> {
+  async #selfCertifiedRange(after: number, bytesMax: number): Promise<BatchRange | undefined> {
     const { last, protocol } = this.#spanAt(after + 1);
-    const until = after + batchesPerResponseMax;
+    const until = after + batchesPerResponseMax();
     if (protocol.certificateIn === undefined || until > last || !this.has(until)) return undefined;
-    const batches = (await this.#readChain(after, until)) ?? [];
+    const batches = (await this.#readChain({ after, last: until, bytesMax })) ?? [];
     const certificate = protocol.certificateIn(batches, after);
     const range =
       certificate &&
@@ -168,7 +185,11 @@ export class BatchArchive {
    * Reads the batches after `after` up to `last`; `undefined` if one is missing, or the chain is too long for a
    * response.
    */
-  async #readChain(after: number, last: number): Promise<LoggedBatch[] | undefined> {
+  async #readChain({
+    after,
+    last,
+    bytesMax,
+  }: Readonly<Record<"after" | "last" | "bytesMax", number>>): Promise<LoggedBatch[] | undefined> {
     const reader = this.#reader();
     const batches: LoggedBatch[] = [];
     let bytes = 0;
@@ -181,7 +202,7 @@ export class BatchArchive {
       const { bytes: record } = await log.read(entry.record);
       chainBytes += record.length;
       if (chainBytes > chainBytesMax) return undefined;
-      const isFull = batches.length > 0 && bytes > limits.syncBytesMax;
+      const isFull = batches.length > 0 && bytes > Math.min(bytesMax, limits.syncBytesMax);
       const parts = isFull ? undefined : await readParts(log, entry);
       for (const part of parts ?? []) bytes += part.bytes.length;
       batches.push({ record, parts: parts?.map((part) => part.bytes) });
@@ -196,10 +217,10 @@ export class BatchArchive {
   #certificatesFor(after: number): Certificate[] {
     const { tip } = this;
     const isNear =
-      tip !== undefined && tip.index > after && tip.index <= after + batchesPerResponseMax;
+      tip !== undefined && tip.index > after && tip.index <= after + batchesPerResponseMax();
     const farthest = isNear
       ? tip
-      : this.#findCertificate({ after, until: after + batchesPerResponseMax, reverse: true });
+      : this.#findCertificate({ after, until: after + batchesPerResponseMax(), reverse: true });
     const next = this.#findCertificate({ after, until: 2 ** 47 - 1, reverse: false });
     const last = tip !== undefined && tip.index > after ? tip : undefined;
     return [farthest, next, last].filter((certificate) => certificate !== undefined);

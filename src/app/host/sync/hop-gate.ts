@@ -3,46 +3,39 @@ import { bytes, list, read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { isAliveAfter, verifyHop } from "../../../core/proof/index.ts";
-import { fetchHops, type VerifiedHop } from "../../client/verify/index.ts";
-import { call, checkpointEndpoint } from "../../shared/api/index.ts";
-import { RecentActions } from "../../shared/async/index.ts";
-import type { SsrfGuard } from "../../shared/http/index.ts";
-import { type HostStore, isRefoundingRefused, storeHop } from "../store/index.ts";
-import type { Heads } from "../sync/index.ts";
+import type { VerifiedHop } from "../../client/verify/index.ts";
+import { checkpointEndpoint, hopsEndpoint } from "../../shared/api/index.ts";
+import { type HostStore, hasLaterCommit, isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { refoundingFault } from "./hops.ts";
+import type { Heads } from "./heads.ts";
+import type { SyncPorts } from "./sync-ports.ts";
 
-/** A host's claim to be in a later epoch is checked once in this time, milliseconds, for at most this many hosts. */
-const claimEveryMs = 10_000;
-const claimsMax = 64;
 /** How long writers that were declared lost have to prove the opposite, milliseconds. */
 const lostTimeoutMs = 2000;
 
-interface DiscoveryDeps {
+interface HopGateDeps {
   readonly newest: Network;
   readonly verifier: Verifier;
-  readonly heads: Heads;
+  readonly heads: Pick<Heads, "newest">;
   readonly store: Pick<HostStore, "state" | "awaitsSplit">;
+  readonly ports: SyncPorts;
   readonly log: Log;
   readonly advanceEpoch: () => void;
 }
 
 /**
- * Learns of later epochs, in either role. Every hop (epoch-change proof) from outside passes {@link adopt}, which only
- * extends the chain that this host has verified.
+ * Every hop (epoch-change proof) from outside, whether fetched, pushed or posted, passes {@link adopt}. It only extends
+ * the chain that this host has verified.
  */
-export class EpochDiscovery {
-  readonly #deps: DiscoveryDeps;
+export class HopGate {
+  readonly #deps: HopGateDeps;
   readonly #stop = new AbortController();
   #newest: Network;
-  /** Servers with an open request, one each. Bound: the writers, the sources, and the recent claims. */
-  readonly #fetching = new Set<string>();
-  /** Unknown hosts may claim anything, as often as they like. */
-  readonly #recentClaims = new RecentActions(claimEveryMs, claimsMax);
+  #loggedRefusal: string | undefined;
   /** Epoch → the running query of its writers. Anybody can repeat a document. Bound: the epochs with a refounding. */
   readonly #queries = new Map<number, Promise<readonly (readonly string[])[]>>();
 
-  constructor(deps: DiscoveryDeps) {
+  constructor(deps: HopGateDeps) {
     this.#deps = deps;
     this.#newest = deps.newest;
   }
@@ -57,46 +50,35 @@ export class EpochDiscovery {
     return this.#newest;
   }
 
-  /** Checks a host's claim to be in a later epoch. All writers that this host knows may have been replaced. */
-  async onClaim(url: string, epoch: number, ssrfGuard: SsrfGuard): Promise<void> {
-    if (epoch > this.#newest.epoch && this.#recentClaims.begin(url) === "new")
-      await this.fetchFrom(url, ssrfGuard);
+  /**
+   * Takes a list of hops that begins in the epoch `from`, as far as they verify. Returns whether they lead further. Error
+   * codes: MALFORMED_*, NOT_CANONICAL.
+   */
+  async take(body: Uint8Array, from: number = this.#newest.epoch): Promise<Result<boolean>> {
+    const hops = this.#verify(body, this.#newest, this.#newest.epoch - from);
+    if (!hops.ok) return hops;
+    const { isExtended, fault } = await this.adopt(hops.value);
+    if (fault !== undefined && fault.detail !== this.#loggedRefusal)
+      this.#deps.log.warn({}, `not following a later epoch: ${fault.detail}`);
+    this.#loggedRefusal = fault?.detail ?? this.#loggedRefusal;
+    return ok(isExtended);
   }
 
-  /** Takes the hops that another host has sent, as far as they verify. Error codes: MALFORMED_*, NOT_CANONICAL. */
-  async onPush(body: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
-    const { verifier, advanceEpoch } = this.#deps;
+  /** Verifies the hops of a list that lead out of `network`. The first `known` of them lead into it. */
+  #verify(body: Uint8Array, network: Network, known = 0): Result<readonly VerifiedHop[]> {
     const wires = read(body, list(bytes(limits.hopBytesMax), limits.hopsAtOnce), "hops");
     if (!wires.ok) return wires;
     const hops: VerifiedHop[] = [];
-    for (const wire of wires.value) {
-      const from = hops.at(-1)?.to ?? this.#newest;
-      const to = verifyHop({ network: from, verifier }, wire);
+    for (const wire of wires.value.slice(Math.max(0, known))) {
+      const from = hops.at(-1)?.to ?? network;
+      const to = verifyHop({ network: from, verifier: this.#deps.verifier }, wire);
       if (!to.ok) break;
       hops.push({ from, to: to.value, wire });
     }
-    if ((await this.adopt(hops)).isExtended) setImmediate(advanceEpoch);
-    return ok({ epoch: this.#newest.epoch });
+    return ok(hops);
   }
 
-  /** Fetches hops from a host, and reopens the epoch if they lead further. */
-  async fetchFrom(server: string, ssrfGuard?: SsrfGuard): Promise<void> {
-    if (this.#fetching.has(server)) return;
-    this.#fetching.add(server);
-    await this.#fetchFrom(server, ssrfGuard).finally(() => this.#fetching.delete(server));
-  }
-
-  async #fetchFrom(server: string, ssrfGuard: SsrfGuard | undefined): Promise<void> {
-    const { verifier, log, advanceEpoch } = this.#deps;
-    const trust = { network: this.#newest, verifier };
-    const { signal } = this.#stop;
-    const hops = await fetchHops(server, trust, { signal, ssrfGuard }).catch(() => []);
-    const { isExtended, fault } = await this.adopt(hops);
-    if (fault !== undefined) log.warn({ server }, `not following a later epoch: ${fault.detail}`);
-    if (isExtended) advanceEpoch();
-  }
-
-  /** Stores hops that continue {@link newest}, up to the first one that this host refuses. */
+  /** Stores hops that continue {@link newest}, up to the first one that this host refuses. The host then reopens. */
   async adopt(
     hops: readonly VerifiedHop[],
   ): Promise<{ readonly isExtended: boolean; readonly fault: Fault | undefined }> {
@@ -112,7 +94,28 @@ export class EpochDiscovery {
       storeHop(this.#deps.store.state, hop.from, hop.wire);
       this.#newest = hop.to;
     }
-    return { isExtended: this.#newest !== before, fault };
+    const isExtended = this.#newest !== before;
+    if (isExtended) this.#deps.advanceEpoch();
+    return { isExtended, fault };
+  }
+
+  /** Returns why this host must not follow a refounding that enough administrators signed, if there is a reason. */
+  refoundingFault({ parent, startMs }: Network): Fault | undefined {
+    const { store, ports } = this.#deps;
+    if (parent?.at.refounded === undefined) return undefined;
+    if (startMs > ports.clock.nowMs() + limits.clockAheadMs)
+      return {
+        code: "BAD_CHANGE",
+        detail:
+          "the document is dated in the future, which would end embargoes early; set the clock, remove the file and the data of any host that accepted it, and refound again with an empty --state directory",
+      };
+    if (hasLaterCommit(store.state, parent))
+      return {
+        code: "WRONG_PROOF",
+        detail:
+          "the document does not name the last commit under its checkpoint; remove the file, and refound again from this host",
+      };
+    return undefined;
   }
 
   #localFault({ to }: VerifiedHop): Fault | undefined {
@@ -132,7 +135,7 @@ export class EpochDiscovery {
   }
 
   #lastFault({ to }: VerifiedHop, isAlive: boolean): Fault | undefined {
-    if (!isAlive) return refoundingFault(to, this.#deps.store.state);
+    if (!isAlive) return this.refoundingFault(to);
     return {
       code: "REFOUNDED_EARLIER",
       detail:
@@ -158,17 +161,15 @@ export class EpochDiscovery {
 
   /** Returns a writer's newest checkpoint, and the one with which it left an epoch. */
   async #notesOf(server: string, network: Network): Promise<readonly string[]> {
+    const { call } = this.#deps.ports;
     const { signal } = this.#stop;
-    const trust = { network, verifier: this.#deps.verifier };
-    const [note, [hop]] = await Promise.all([
-      call(
-        server,
-        checkpointEndpoint,
-        {},
-        { signal, timeoutMs: lostTimeoutMs, deadlineMs: lostTimeoutMs },
-      ).catch(() => ""),
-      fetchHops(server, trust, { signal, totalMs: lostTimeoutMs }).catch(() => []),
+    const options = { signal, timeoutMs: lostTimeoutMs, deadlineMs: lostTimeoutMs };
+    const query = { group: network.group, from: network.epoch, limit: 1 };
+    const [note, body] = await Promise.all([
+      call(server, checkpointEndpoint, {}, options).catch(() => ""),
+      call(server, hopsEndpoint, query, options).catch(() => undefined),
     ]);
-    return [note, hop?.to.parent?.at.note ?? ""];
+    const hops = body && this.#verify(body, network);
+    return [note, (hops?.ok === true && hops.value[0]?.to.parent?.at.note) || ""];
   }
 }

@@ -1,0 +1,105 @@
+import { limits, type Prng } from "../../src/core/base/index.ts";
+import { decode, encode, type Value } from "../../src/core/codec/index.ts";
+import { forgedSignature } from "../kernel/crypto.ts";
+
+/** Boundary values of numeric fields. */
+export const boundaryValues = [
+  0,
+  1,
+  2 ** 16,
+  2 ** 31,
+  2 ** 32 - 2,
+  2 ** 32 - 1,
+  Number.MAX_SAFE_INTEGER,
+] as const;
+
+/** Values that it keeps of each length, to put them into other fields later. */
+const rememberedMax = 64;
+
+/**
+ * Alters one field of any encoded message or response, at any depth, and signs it again. It knows no format, so it also
+ * covers every field that a later one adds.
+ */
+export class Rewriter {
+  readonly #random: Prng;
+  /** Length → byte strings that it has seen: digests, roots, signatures. */
+  readonly #seen = new Map<number, Uint8Array[]>();
+  #positions: readonly number[] = [];
+
+  constructor(random: Prng) {
+    this.#random = random;
+  }
+
+  /** `positions` are numbers from the state of the victim, such as its round and its last commit. */
+  rewrite(wire: Uint8Array, positions: readonly number[]): Uint8Array {
+    this.#positions = positions;
+    return this.#bytes(wire);
+  }
+
+  #pick<T>(items: readonly T[]): T | undefined {
+    return items[this.#random.below(Math.max(1, items.length))];
+  }
+
+  #value(value: Value): Value {
+    if (Array.isArray(value)) return this.#list(value);
+    if (value instanceof Uint8Array) return this.#random.chance(0.02) ? null : this.#bytes(value);
+    if (typeof value === "number") return this.#number(value);
+    if (typeof value === "string") return this.#text(value);
+    return this.#pick([null, 0, [], true, false]) ?? null;
+  }
+
+  #list(items: readonly Value[]): Value {
+    const at = this.#random.below(Math.max(1, items.length));
+    const item = items[at];
+    if (item === undefined) return [[]];
+    if (this.#random.chance(0.15))
+      return this.#pick([
+        items.slice(0, at),
+        items.slice(at),
+        items.toSpliced(at, 1),
+        items.toSpliced(at, 0, item),
+        items.toReversed(),
+      ]) as Value;
+    // A signature stands beside what it signs. The forged one is valid for the keys of Byzantine writers.
+    const resign = (other: Value): Value =>
+      other instanceof Uint8Array && other.length === forgedSignature.length
+        ? forgedSignature
+        : other;
+    return items.map((other, i) => (i === at ? this.#value(item) : resign(other)));
+  }
+
+  #bytes(bytes: Uint8Array): Uint8Array {
+    const inner = decode(bytes);
+    if (inner.ok && Array.isArray(inner.value)) return encode(this.#list(inner.value));
+    const seen = this.#seen.get(bytes.length) ?? [];
+    if (bytes.length === 32 || bytes.length === 64)
+      this.#seen.set(bytes.length, [bytes, ...seen].slice(0, rememberedMax));
+    const other = this.#random.chance(0.5) ? this.#pick(seen) : undefined;
+    if (other !== undefined) return other;
+    const flipped = Uint8Array.from(bytes);
+    const at = this.#random.below(Math.max(1, bytes.length));
+    flipped[at] = (flipped[at] ?? 0) ^ (1 << this.#random.below(8));
+    return flipped;
+  }
+
+  /** Moves a number a little, to a boundary, or to the edge of one of the victim's windows. */
+  #number(value: number): number {
+    if (this.#random.chance(0.15)) return this.#pick(boundaryValues) ?? 0;
+    const base = this.#random.chance(0.5) ? (this.#pick(this.#positions) ?? value) : value;
+    const { gcRounds, roundsAheadMax, commitLagMax } = limits;
+    const offset = this.#pick([0, 0, 0, -gcRounds, gcRounds, roundsAheadMax, commitLagMax]) ?? 0;
+    const moved = base + offset + this.#random.below(5) - 2;
+    return Math.min(Number.MAX_SAFE_INTEGER, Math.max(0, moved));
+  }
+
+  /** Checkpoints are text: a line is dropped, repeated or renumbered. */
+  #text(text: string): string {
+    const lines = text.split("\n");
+    const at = this.#random.below(lines.length);
+    const line = lines[at] ?? "";
+    const renumbered = line.replace(/\d{1,9}/, (digits) => String(this.#number(Number(digits))));
+    return lines
+      .toSpliced(at, 1, ...(this.#pick([[], [line, line], [renumbered]]) ?? []))
+      .join("\n");
+  }
+}

@@ -1,0 +1,108 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { Backoff, type Digest, readBigEndian } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import { stateKeys } from "../../../core/mirror/index.ts";
+import type { Service } from "../../shared/async/index.ts";
+import type { Config } from "../config/index.ts";
+import type { ContentFetcher, RetryingTasks } from "../content/index.ts";
+import { backfillChangeLists, type ContentManager } from "../retention/index.ts";
+import type { Archive, HostStore } from "../store/index.ts";
+import type { Log } from "../telemetry/index.ts";
+
+/** Interval at which the backfill checks whether the newest content has arrived, milliseconds. */
+const pollEveryMs = 2000;
+/** Backoff between requests for directories that only an unresponsive source may still have. */
+const retryMs = { firstMs: 1000, maxMs: 3_600_000 };
+
+interface BackfillDeps {
+  readonly network: Network;
+  readonly config: Pick<Config, "retain">;
+  readonly store: HostStore;
+  readonly archive: Archive;
+  readonly content: ContentManager;
+  readonly fetcher: ContentFetcher;
+  readonly takedowns: { isWithheldEverywhere(content: Digest): boolean };
+  readonly tasks: RetryingTasks;
+  readonly isWriter: boolean;
+  readonly log: Log;
+  readonly fatal: (error: unknown) => void;
+}
+
+/**
+ * Fetches the change lists, directories and content that a host would have if it had not started from a snapshot. The
+ * old batches come by the sync loop, once {@link wantsHistory} holds.
+ */
+export class Backfill implements Service {
+  readonly #deps: BackfillDeps;
+  readonly #stop = new AbortController();
+  #running: Promise<void> = Promise.resolve();
+  /** Whether the newest content is stored, so that old batches no longer compete with it. */
+  wantsHistory = false;
+
+  constructor(deps: BackfillDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    this.#running = this.#run().catch((error: unknown) => {
+      if (!this.#isStopped) this.#deps.fatal(error);
+    });
+  }
+
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  get #isStopped(): boolean {
+    return this.#stop.signal.aborted;
+  }
+
+  async #pause(ms: number): Promise<void> {
+    await sleep(ms, undefined, { signal: this.#stop.signal, ref: false }).catch(() => undefined);
+  }
+
+  async #run(): Promise<void> {
+    const { archive, config, content, tasks, store } = this.#deps;
+    const stored = store.state.get(stateKeys.firstHeight);
+    const lacksHistory = stored !== undefined || store.past.until !== undefined;
+    const directoriesFrom = config.retain.heights === "all" ? archive.directoriesFrom : 0;
+    if (!lacksHistory && directoriesFrom === 0) return;
+    const height = stored === undefined ? directoriesFrom : readBigEndian(stored);
+    await tasks.run("fetch the past", async () => {
+      // The newest content comes first. Later heights arrive through normal replication.
+      while (content.height < height && !this.#isStopped) await this.#pause(pollEveryMs);
+      if (lacksHistory && !this.#isStopped) await this.#fetchHistory();
+      await this.#fetchRetained(height);
+    });
+  }
+
+  async #fetchHistory(): Promise<void> {
+    const { archive, config, fetcher, network, store, takedowns } = this.#deps;
+    if (config.retain.history !== "all") return store.past.markComplete();
+    this.wantsHistory = true;
+    while (store.past.isBackfilling && !this.#isStopped) await this.#pause(pollEveryMs / 8);
+    // The transparency log had this size when the current epoch began.
+    const options = { archive, fetcher, takedowns, blobs: store.blobs };
+    if (!this.#isStopped) await backfillChangeLists(options, network.parent?.at.size ?? 0);
+  }
+
+  /** Tries again for as long as a source that may have more does not respond. */
+  async #fetchRetained(height: number): Promise<void> {
+    const { content, fetcher, store, isWriter, log } = this.#deps;
+    const backoff = new Backoff(retryMs);
+    while (!this.#isStopped) {
+      const startedMs = performance.now();
+      const { directories } = await content.fetchRetained(this.#stop.signal);
+      if (this.#isStopped || fetcher.isStopped) return;
+      if (directories !== "none-responded" || isWriter)
+        store.state.write([[stateKeys.firstHeight, undefined]]);
+      if (["complete", "all-responded"].includes(directories))
+        return log.info({ height }, "everything that is kept of the past is here");
+      // An attempt walks the retained trees, so a large host must not repeat it at once.
+      const delayMs = Math.round(backoff.next() + 4 * (performance.now() - startedMs));
+      log.info({ retryMs: delayMs }, "a source that may have more of the past does not respond");
+      await this.#pause(delayMs);
+    }
+  }
+}

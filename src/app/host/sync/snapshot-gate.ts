@@ -1,0 +1,68 @@
+import { type Digest, fail, ok, type Result } from "../../../core/base/index.ts";
+import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
+import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
+import type { OfferedSnapshot, Outcome } from "../../../core/sync/index.ts";
+import { type HostStore, readPieceList, scheduleInstall } from "../store/index.ts";
+
+/** Verifies offers of snapshots, and stores their pieces. Its methods reject with the errors of the disk. */
+export class SnapshotGate {
+  readonly #store: Pick<HostStore, "state" | "snapshots">;
+  readonly #trust: Trust;
+  /** Two slots may deliver the same piece. Bound: the pieces of the open requests. */
+  readonly #writing = new Map<Digest, Promise<void>>();
+
+  /** `trust` has the newest epoch that the host knows. */
+  constructor(store: Pick<HostStore, "state" | "snapshots">, trust: Trust) {
+    this.#store = store;
+    this.#trust = trust;
+  }
+
+  /** Verifies an offer. Error codes: those of {@link verifyOffer}. */
+  takeOffer(wire: Uint8Array): Result<Outcome> {
+    const offer = verifyOffer(this.#trust, wire);
+    if (!offer.ok) return offer;
+    const commit = epochOf(this.#trust.network, offer.value.epoch)?.parent?.at.commit.index ?? 0;
+    return ok({ kind: "offer", snapshot: { ...offer.value, commit } });
+  }
+
+  /** Whether a piece or a list is stored. It is durable afterwards: a killed process may only have written it. */
+  async has(ref: SnapshotRef): Promise<boolean> {
+    const { snapshots } = this.#store;
+    if ((await snapshots.read(ref)) === undefined) return false;
+    await snapshots.syncPiece(ref);
+    return true;
+  }
+
+  /** Stores a piece or a list. Error code: WRONG_PIECE. */
+  async put(ref: SnapshotRef, bytes: Uint8Array): Promise<Result<void>> {
+    if (bytes.length !== ref.bytes || sha256(bytes) !== ref.digest)
+      return fail("WRONG_PIECE", "a piece of the snapshot does not have its digest");
+    // Writing it again would truncate a file on which an installation may already count.
+    const write = async (): Promise<void> => {
+      if (!(await this.has(ref))) await this.#store.snapshots.put(ref, bytes);
+    };
+    const writing =
+      this.#writing.get(ref.digest) ?? write().finally(() => this.#writing.delete(ref.digest));
+    this.#writing.set(ref.digest, writing);
+    await writing;
+    return ok(undefined);
+  }
+
+  /** Reads the stored list of a snapshot, and finds the missing pieces. Error codes: those of {@link readPieceList}. */
+  async survey(snapshot: OfferedSnapshot, isStopped: () => boolean): Promise<Result<Outcome>> {
+    const list = await readPieceList(this.#store.snapshots, snapshot);
+    if (!list.ok) return list;
+    if (list.value.epoch !== snapshot.epoch)
+      return fail("OTHER_EPOCH", "the list of pieces is of another epoch");
+    const { pieces } = list.value;
+    const missing: SnapshotRef[] = [];
+    for (const piece of pieces) if (isStopped() || !(await this.has(piece))) missing.push(piece);
+    return ok({ kind: "list", missing, total: pieces.length });
+  }
+
+  /** Has the snapshot installed when the store opens again. Returns false if a piece is lost, or it is not wanted. */
+  install(snapshot: OfferedSnapshot, isWanted: () => boolean): Promise<boolean> {
+    return scheduleInstall(this.#store, snapshot, isWanted);
+  }
+}

@@ -1,0 +1,192 @@
+import { ok, type Result, unreachable } from "../../../core/base/index.ts";
+import { readProgress } from "../../../core/broadcast/index.ts";
+import type { SnapshotRef } from "../../../core/committee/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
+import { readGroup } from "../../../core/split/index.ts";
+import type { OfferedSnapshot, Outcome, SyncItem } from "../../../core/sync/index.ts";
+import {
+  commitsEndpoint,
+  type Endpoint,
+  hopsEndpoint,
+  snapshotOfferEndpoint,
+  snapshotPieceEndpoint,
+  splitDocumentsEndpoint,
+} from "../../shared/api/index.ts";
+import type { Log } from "../telemetry/index.ts";
+import type { HistoryGate } from "./history-gate.ts";
+import type { SnapshotGate } from "./snapshot-gate.ts";
+import type { SyncEpoch } from "./sync-epoch.ts";
+
+/** How long a source may hold a long poll before it responds that it has no new commits, seconds. */
+const waitS = 20;
+/** Pieces of a snapshot that one source is asked for at once. */
+const concurrentPieces = 6;
+
+/** An open epoch with the gates that only catching up uses. */
+export interface GatedEpoch extends SyncEpoch {
+  readonly history: HistoryGate;
+  readonly snapshots: SnapshotGate;
+}
+
+/** One request of the sync loop, and what it may use. A response may arrive in a later epoch than its request left. */
+export interface RequestContext {
+  readonly source: string;
+  /** The epoch in which the request starts. */
+  readonly epoch: GatedEpoch;
+  readonly verifier: Verifier;
+  readonly log: Log;
+  /** Sends a request to the source. `waitS`: how long the source may hold it. */
+  get<Params, Reply>(
+    endpoint: Endpoint<Params, Reply>,
+    params: Params,
+    waitS?: number,
+  ): Promise<Reply>;
+  /** Resolves to the epoch that is open now, or to the next one. */
+  whenOpen(): Promise<GatedEpoch>;
+  /** Runs work on the store of the open epoch, which stays open until the work is done. */
+  withStore<T>(work: (epoch: GatedEpoch, isLeaving: () => boolean) => Promise<T>): Promise<T>;
+  onPieceStored(piece: SnapshotRef): void;
+}
+
+/** Requests an item, and passes the response to its gate. A fault blames the source. */
+export function performRequest(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
+  switch (item.kind) {
+    case "hops":
+      return fetchHops(context);
+    case "batches":
+      return fetchCommits(context, { bytes: item.bytesMax, wait: 0 });
+    case "poll":
+      return poll(item, context);
+    case "offer":
+      return fetchOffer(context);
+    case "list":
+      return fetchList(item.snapshot, context);
+    case "pieces":
+      return fetchPieces(item.pieces, context);
+    case "install":
+      return install(item.snapshot, context);
+    case "splits":
+      return fetchSplits(context);
+    case "history":
+      return fetchHistory(item.bytesMax, context);
+    default:
+      return unreachable(item);
+  }
+}
+
+async function fetchHops({ epoch, get, whenOpen }: RequestContext): Promise<Result<Outcome>> {
+  const { group, epoch: from } = epoch.hops.newest;
+  const body = await get(hopsEndpoint, { group, from });
+  const isExtended = await (await whenOpen()).hops.take(body, from);
+  if (!isExtended.ok) return isExtended;
+  return ok(isExtended.value ? { kind: "new", bytes: body.length } : { kind: "empty" });
+}
+
+async function fetchCommits(
+  { source, epoch, get, whenOpen }: RequestContext,
+  query: { readonly bytes: number; readonly wait: number; readonly by?: string | undefined },
+): Promise<Result<Outcome>> {
+  const { position } = epoch.role.commits;
+  const wire = await get(commitsEndpoint, { ...position, ...query }, query.wait);
+  return (await whenOpen()).role.commits.take(source, wire, position);
+}
+
+async function poll(
+  { mode, bytesMax }: Extract<SyncItem, { kind: "poll" }>,
+  context: RequestContext,
+): Promise<Result<Outcome>> {
+  const { polling, commits } = context.epoch.role;
+  const by = mode === "now" ? undefined : polling?.followerName;
+  const wait = mode !== "now" && polling?.isReady === true ? waitS : 0;
+  if (mode !== "lazy") return fetchCommits(context, { bytes: bytesMax, wait, by });
+  const query = { ...commits.position, wait, by, tell: "progress" } as const;
+  const progress = readProgress(await context.get(commitsEndpoint, query, wait));
+  return progress.ok ? ok({ kind: "announced", progress: progress.value }) : progress;
+}
+
+async function fetchOffer({ get, whenOpen }: RequestContext): Promise<Result<Outcome>> {
+  const wire = await get(snapshotOfferEndpoint, {});
+  const offer = (await whenOpen()).snapshots.takeOffer(wire);
+  // An honest source may have entered an epoch since it sent its hops.
+  return offer.ok ? offer : ok({ kind: "empty" });
+}
+
+async function fetchList(
+  snapshot: OfferedSnapshot,
+  context: RequestContext,
+): Promise<Result<Outcome>> {
+  const { withStore, log } = context;
+  if (!(await withStore(({ snapshots }) => snapshots.has(snapshot)))) {
+    const stored = await fetchPiece(snapshot, context);
+    if (!stored.ok) return stored;
+  }
+  return withStore(async ({ snapshots, role }, isLeaving) => {
+    const survey = await snapshots.survey(snapshot, isLeaving);
+    if (survey.ok)
+      log.info({ epoch: snapshot.epoch }, "far behind: fetching a snapshot of the state");
+    else if (survey.error.code === "UPGRADE_REQUIRED") role.requireUpgrade?.(survey.error);
+    // The list has the digest that a quorum named, so the source is not to blame.
+    return survey.ok ? survey : ok({ kind: "empty" });
+  });
+}
+
+async function fetchPiece(
+  { digest, bytes }: SnapshotRef,
+  { get, withStore }: RequestContext,
+): Promise<Result<void>> {
+  const content = await get(snapshotPieceEndpoint, { digest, bytes });
+  return withStore(({ snapshots }) => snapshots.put({ digest, bytes }, content));
+}
+
+/** Fetches pieces until one fails. Those that are arriving by then are still stored. */
+async function fetchPieces(
+  pieces: readonly SnapshotRef[],
+  context: RequestContext,
+): Promise<Result<Outcome>> {
+  const queue = pieces.toReversed();
+  const work = async (): Promise<Result<void>> => {
+    for (let piece = queue.pop(); piece !== undefined; piece = queue.pop()) {
+      const stored = await fetchPiece(piece, context);
+      if (!stored.ok) return stored;
+      context.onPieceStored(piece);
+    }
+    return ok(undefined);
+  };
+  const workers = Array.from({ length: concurrentPieces }, () =>
+    work().finally(() => queue.splice(0)),
+  );
+  await Promise.allSettled(workers);
+  const failed = (await Promise.all(workers)).find((result) => !result.ok);
+  return failed ?? ok({ kind: "new", bytes: pieces.reduce((sum, { bytes }) => sum + bytes, 0) });
+}
+
+function install(snapshot: OfferedSnapshot, context: RequestContext): Promise<Result<Outcome>> {
+  return context.withStore(async ({ snapshots, role, advanceEpoch }) => {
+    // Replay may have arrived first. It goes on during the check of the pieces, so that is asked again at the end.
+    const isWanted = (): boolean => role.commits.executed < snapshot.commit;
+    if (!isWanted() || !(await snapshots.install(snapshot, isWanted))) return ok({ kind: "empty" });
+    advanceEpoch();
+    return ok({ kind: "new", bytes: 0 });
+  });
+}
+
+async function fetchSplits({ get, whenOpen, verifier }: RequestContext): Promise<Result<Outcome>> {
+  const documents = await get(splitDocumentsEndpoint, {});
+  const { network, role } = await whenOpen();
+  const groups = documents.flatMap((document) => {
+    const group = readGroup(document, { network, verifier });
+    return group.ok ? [group.value] : [];
+  });
+  role.onSplits?.(groups);
+  return ok({ kind: "empty" });
+}
+
+async function fetchHistory(
+  bytes: number,
+  { epoch, get, withStore }: RequestContext,
+): Promise<Result<Outcome>> {
+  const position = epoch.history.position();
+  if (position === undefined) return ok({ kind: "overtaken" });
+  const wire = await get(commitsEndpoint, { ...position, wait: 0, bytes });
+  return withStore(({ history }) => history.take(wire, position));
+}

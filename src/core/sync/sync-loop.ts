@@ -1,0 +1,470 @@
+import {
+  assert,
+  Backoff,
+  BoundedMap,
+  BoundedSet,
+  limits,
+  type Prng,
+  unreachable,
+} from "../base/index.ts";
+import { type Broadcast, isAhead, type SourceResult } from "../broadcast/index.ts";
+import type {
+  Outcome,
+  SyncEffect,
+  SyncInput,
+  SyncItem,
+  SyncRequest,
+  SyncSources,
+  SyncView,
+  TransferProgress,
+} from "./contract.ts";
+import { HistorySources } from "./history-sources.ts";
+import { type Pace, Pacer } from "./pace.ts";
+import { Rotation } from "./rotation.ts";
+import { SnapshotTransfers } from "./snapshot-transfers.ts";
+import { eagerPauseMs, type Standing, StandingTracker } from "./standing.ts";
+import { hasDelivered, hasProgress, nextItem, offerOf, type Visit } from "./visit.ts";
+
+/** `strangers` are former writers and neighbours: nothing limits how many of them are faulty. */
+const sourceClasses = ["configured", "committee", "strangers"] as const;
+type SourceClass = (typeof sourceClasses)[number];
+
+/** The time that a stranger has for a visit or a long poll, milliseconds. It doubles whenever that stranger exceeds it. */
+const deadlineMs = { first: 30_000, longest: 1_920_000, strangersMax: 256 };
+/** The longest time that a source holds a long poll, milliseconds. */
+const longPollMs = 20_000;
+/** Least time between two hints that are followed, milliseconds. It doubles until the host advances. */
+const hintGapMs = { firstMs: 250, maxMs: 60_000 };
+
+/** A request in flight. It belongs to a visit, or is a poll that `broadcast` chose. */
+interface OpenRequest extends SyncRequest {
+  readonly sentMs: number;
+  arrivingMs: number | undefined;
+  readonly of: { readonly visit: Visit } | { readonly broadcast: Broadcast };
+}
+
+/** The view and the time of one step. */
+interface Now extends SyncView {
+  readonly nowMs: number;
+}
+
+/** Decides what a host requests from which source, so that it gets current while f sources do their worst. */
+export class SyncLoop {
+  readonly #rotations: Readonly<Record<SourceClass, Rotation>>;
+  readonly #standing = new StandingTracker();
+  readonly #transfers = new SnapshotTransfers();
+  readonly #history = new HistorySources();
+  readonly #pacers = { batches: new Pacer(), pieces: new Pacer(), history: new Pacer() };
+  /** Bound: one visit per slot, and the polls of `Broadcast`; at most one of each per source. */
+  readonly #open = new Map<number, OpenRequest>();
+  /** Stranger → its deadline, if it has exceeded one since the last useful response of any source. */
+  readonly #deadlines = new BoundedMap<string, number>(deadlineMs.strangersMax, "least-recent");
+  /** The sources that this host has polled lately, except those without a free follower slot. */
+  readonly #polled = new BoundedSet<string>(limits.committeeWritersMax, "least-recent");
+  readonly #hints = { isPending: false, nextMs: 0, gap: new Backoff(hintGapMs) };
+  /** The classes in the order in which they get the next visit. */
+  #turns: readonly SourceClass[] = sourceClasses;
+  /** The deadline of a stranger that has not exceeded it. */
+  #leastDeadlineMs = deadlineMs.first;
+  /** The last commit when the last visit ended. */
+  #visitedCommit = 0;
+  #wantedHistory = false;
+  #isHistoryGone = false;
+  #nextId = 1;
+  /** Bound: the effects of one input. */
+  #effects: SyncEffect[] = [];
+
+  /** `random` orders the sources. Nothing depends on that order. */
+  constructor(random: Prng) {
+    const rotation = (): Rotation => new Rotation(random);
+    this.#rotations = { configured: rotation(), committee: rotation(), strangers: rotation() };
+  }
+
+  /** Progress of the snapshot that is being fetched, if any. */
+  get transfer(): TransferProgress | undefined {
+    return this.#transfers.progress;
+  }
+
+  /** Whether the sources claim to have dropped the old batches that this host wants. */
+  get isHistoryGone(): boolean {
+    return this.#isHistoryGone;
+  }
+
+  /** Handles one input. `nowMs` is the time by a monotonic clock. */
+  step(input: SyncInput, view: SyncView, nowMs: number): readonly SyncEffect[] {
+    const now = { ...view, nowMs };
+    this.#effects = [];
+    const wasStarved = this.#standing.isStarved(nowMs);
+    if (this.#standing.observe(view.position, nowMs)) this.#trustHints(nowMs);
+    view.broadcast?.onProgress(view.position.progress);
+    if (wasStarved && !this.#standing.isStarved(nowMs)) this.#blameNeighbours(input, now);
+    this.#dispatch(input, now);
+    this.#updateWants(now);
+    const wakeTimes = [this.#cancelOverdue(now), this.#followHint(now)];
+    if (!view.position.isHalted) wakeTimes.push(this.#startVisit(now), this.#startPolls(now));
+    // What is wanted also changes without an input: leases age, and execution goes on.
+    this.#effects.push({ type: "wake", atMs: Math.min(nowMs + eagerPauseMs, ...wakeTimes) });
+    return this.#effects;
+  }
+
+  #dispatch(input: SyncInput, now: Now): void {
+    switch (input.type) {
+      case "enter":
+        return this.#onEnter(now);
+      case "tick":
+        return;
+      case "hint":
+        this.#hints.isPending = true;
+        return;
+      case "claim":
+        now.broadcast?.onClaim(input.source, input.progress, now.nowMs);
+        this.#hints.isPending ||= input.progress.epoch > now.position.progress.epoch;
+        return;
+      case "arriving": {
+        const request = this.#open.get(input.id);
+        if (request !== undefined) request.arrivingMs ??= now.nowMs;
+        return;
+      }
+      case "piece-stored":
+        return this.#transfers.onStored(input.digest);
+      case "outcome": {
+        const request = this.#open.get(input.id);
+        return request && this.#onOutcome(request, input.outcome, now);
+      }
+      default:
+        return unreachable(input);
+    }
+  }
+
+  #onEnter(now: Now): void {
+    for (const request of this.#open.values())
+      if ("broadcast" in request.of && request.arrivingMs === undefined) this.#cancel(request, now);
+    this.#trustHints(now.nowMs);
+    if (!this.#isQuiet(now)) return this.#hurryAll(now);
+    for (const rotation of Object.values(this.#rotations)) rotation.pause(now.nowMs);
+  }
+
+  #updateWants(now: Now): void {
+    const { position, sources, nowMs } = now;
+    const inUse = this.#visits.map((visit) => offerOf(visit)?.digest);
+    this.#transfers.retain(position.executed, (digest) => inUse.includes(digest));
+    if (position.wantsHistory && !this.#wantedHistory) {
+      this.#history.onProgress();
+      for (const rotation of Object.values(this.#rotations)) rotation.hurry(Infinity);
+    }
+    this.#wantedHistory = position.wantsHistory;
+    // A source that never ends its response is never visited again, and must count as tried.
+    if (position.wantsHistory)
+      for (const { source } of this.#open.values()) this.#history.onVisit(source, nowMs);
+    this.#isHistoryGone = position.wantsHistory && this.#history.isGone(sources, nowMs);
+  }
+
+  #standingOf({ position, nowMs }: Now): Standing {
+    return this.#standing.standing(position, nowMs);
+  }
+
+  /** Whether the host is a current reader. There may be thousands, so they visit only the writers that they follow. */
+  #isQuiet(now: Now): boolean {
+    return !now.position.isWriter && this.#standingOf(now) === "current";
+  }
+
+  #paceOf({ nowMs }: Now, kind: SyncItem["kind"] = "batches"): Pace {
+    return this.#pacers[downloadOf(kind)].paceAt(nowMs);
+  }
+
+  // ── hints ──
+
+  #trustHints(nowMs: number): void {
+    this.#hints.gap.reset();
+    this.#hints.nextMs = Math.min(this.#hints.nextMs, nowMs + hintGapMs.firstMs);
+  }
+
+  /** Ends the pauses if a hint is due. Returns when a pending one will be. */
+  #followHint(now: Now): number {
+    const hints = this.#hints;
+    if (!hints.isPending) return Number.POSITIVE_INFINITY;
+    if (now.nowMs < hints.nextMs) return hints.nextMs;
+    hints.isPending = false;
+    hints.nextMs = now.nowMs + hints.gap.next();
+    this.#hurryAll(now);
+    return Number.POSITIVE_INFINITY;
+  }
+
+  #hurryAll(now: Now): void {
+    for (const sourceClass of sourceClasses) this.#hurry(sourceClass, now);
+  }
+
+  /** One of the next f+1 writers is honest, so a pause follows only after as many visits without progress. */
+  #hurry(sourceClass: SourceClass, { sources }: Now): void {
+    this.#rotations[sourceClass].hurry(sources.faults.f + 1);
+  }
+
+  // ── visits ──
+
+  get #visits(): readonly Visit[] {
+    return [...this.#open.values()].flatMap(({ of }) => ("visit" in of ? [of.visit] : []));
+  }
+
+  /** When all open visits will have run long enough for a further request to start. */
+  #hedgeAtMs(now: Now): number {
+    const endOf = ({ item, of }: OpenRequest): number =>
+      "visit" in of
+        ? of.visit.startedMs +
+          Math.max(this.#paceOf(now).hedgeMs, this.#paceOf(now, item.kind).hedgeMs)
+        : Number.NEGATIVE_INFINITY;
+    return Math.max(...[...this.#open.values()].map(endOf));
+  }
+
+  /** Starts a visit if one is due and a slot is free. Returns when to look again. */
+  #startVisit(now: Now): number {
+    if (now.nowMs < this.#hedgeAtMs(now)) return this.#hedgeAtMs(now);
+    let wakeMs = Number.POSITIVE_INFINITY;
+    for (const sourceClass of this.#turns) {
+      if (!this.#hasFreeSlot(sourceClass, now)) continue;
+      const sources = this.#sourcesOf(sourceClass, now);
+      const pauseMs = this.#pauseMs(sourceClass, sources, now);
+      const rotation = this.#rotations[sourceClass];
+      if (now.nowMs >= rotation.dueMs(pauseMs) && this.#visitNext(sourceClass, sources, now))
+        return this.#hedgeAtMs(now);
+      wakeMs = Math.min(wakeMs, rotation.dueMs(pauseMs));
+    }
+    return wakeMs;
+  }
+
+  /** Faulty writers can hold f + c slots forever. The last one reaches every honest writer. */
+  #hasFreeSlot(sourceClass: SourceClass, { sources }: Now): boolean {
+    const { f, c } = sources.faults;
+    const slots = { configured: Infinity, committee: f + c + 1, strangers: 1 };
+    const used = this.#visits.filter(({ source }) => classOf(source, sources) === sourceClass);
+    return used.length < slots[sourceClass];
+  }
+
+  #sourcesOf(sourceClass: SourceClass, now: Now): readonly string[] {
+    const { sources } = now;
+    const isQuiet = this.#isQuiet(now);
+    if (sourceClass === "configured") return sources.configured;
+    if (sourceClass === "committee") {
+      const isUseful = (source: string): boolean =>
+        !isQuiet || this.#polled.has(source) || this.#isHistoryDue(source, now);
+      return sources.committee.filter(
+        (one) => classOf(one, sources) === "committee" && isUseful(one),
+      );
+    }
+    const former = this.#standingOf(now) === "current" ? [] : sources.former;
+    const strangers = new Set([...former, ...sources.neighbours]);
+    return [...strangers].filter((source) => classOf(source, sources) === "strangers");
+  }
+
+  #isHistoryDue(source: string, { position, nowMs }: Now): boolean {
+    return position.wantsHistory && this.#history.isDue(source, nowMs);
+  }
+
+  #pauseMs(sourceClass: SourceClass, sources: readonly string[], now: Now): number {
+    if (sources.some((source) => this.#isHistoryDue(source, now))) return eagerPauseMs;
+    const isCommittee = sourceClass === "committee";
+    return this.#standing.pauseMs(now.position, { isCommittee, nowMs: now.nowMs });
+  }
+
+  /** Visits the next source of a class. Returns false, and begins a pause, if none is available. */
+  #visitNext(sourceClass: SourceClass, sources: readonly string[], now: Now): boolean {
+    const { nowMs } = now;
+    const rotation = this.#rotations[sourceClass];
+    const wantsBatches = this.#wantsBatches(sourceClass, now);
+    const isVisited = (source: string): boolean =>
+      this.#visits.some((one) => one.source === source);
+    const source = rotation.take(
+      sources,
+      (one) => !isVisited(one) && !this.#isSending(one) && now.sources.isTrusted(one),
+    );
+    if (source === undefined) {
+      rotation.pause(nowMs);
+      return false;
+    }
+    this.#turns = [...this.#turns.filter((other) => other !== sourceClass), sourceClass];
+    const wantsHistory = this.#isHistoryDue(source, now);
+    if (wantsHistory) this.#history.onVisit(source, nowMs);
+    this.#advance(
+      { source, startedMs: nowMs, wantsBatches, wantsHistory, outcomes: new Map() },
+      now,
+    );
+    return true;
+  }
+
+  #wantsBatches(sourceClass: SourceClass, now: Now): boolean {
+    if (this.#standingOf(now) !== "current") return true;
+    // A writer verifies batches on the thread that orders. Strangers get that chance only when it needs them.
+    if (now.position.isWriter && now.broadcast === undefined && sourceClass === "strangers")
+      return false;
+    return (
+      this.#rotations[sourceClass].isUrgent || now.position.progress.commit <= this.#visitedCommit
+    );
+  }
+
+  /** Whether a response of this source is arriving. Another request would only repeat it. */
+  #isSending(source: string): boolean {
+    return [...this.#open.values()].some(
+      (request) => request.source === source && request.arrivingMs !== undefined,
+    );
+  }
+
+  /** Sends the next request of a visit, or ends it. */
+  #advance(visit: Visit, now: Now): void {
+    const item = nextItem(visit, {
+      id: this.#nextId,
+      nowMs: now.nowMs,
+      position: now.position,
+      standing: this.#standingOf(now),
+      isReplayOverdue: this.#standing.isReplayOverdue(now.nowMs),
+      paceOf: (kind) => this.#paceOf(now, kind),
+      isInstalling: [...this.#open.values()].some(({ item }) => item.kind === "install"),
+      transfers: this.#transfers,
+    });
+    if (item === undefined) this.#endVisit(visit, now);
+    else this.#send({ source: visit.source, item, of: { visit } }, now);
+  }
+
+  #endVisit(visit: Visit, now: Now): void {
+    const { source, wantsHistory, outcomes } = visit;
+    const { nowMs } = now;
+    const history = outcomes.get("history");
+    const claimsDropped = history?.kind === "refused" && history.code === "HISTORY_GONE";
+    if (history?.kind === "new" || history?.kind === "overtaken") this.#history.onProgress();
+    else if (wantsHistory) this.#history.onFailure(source, { claimsDropped, nowMs });
+    if ([...outcomes.values()].every(({ kind }) => kind !== "silent"))
+      this.#deadlines.delete(source);
+    this.#visitedCommit = now.position.progress.commit;
+    if (hasDelivered(visit) && this.#polled.has(source)) now.broadcast?.onDelivered?.(source);
+    for (const rotation of Object.values(this.#rotations)) rotation.onVisitEnded(source, nowMs);
+    if (hasProgress(visit)) this.#hurry(classOf(source, now.sources), now);
+  }
+
+  // ── requests ──
+
+  #send(request: Pick<OpenRequest, "source" | "item" | "of">, { nowMs }: Now): void {
+    const id = this.#nextId++;
+    this.#open.set(id, { ...request, id, sentMs: nowMs, arrivingMs: undefined });
+    this.#effects.push({ type: "request", id, source: request.source, item: request.item });
+  }
+
+  #onOutcome(request: OpenRequest, outcome: Outcome, now: Now): void {
+    const { id, item, of } = request;
+    this.#open.delete(id);
+    this.#transfers.release(id);
+    this.#measure(request, outcome, now);
+    if ("broadcast" in of) return this.#onPollOutcome(request, outcome, now);
+    if (item.kind === "list" && outcome.kind === "list")
+      this.#transfers.begin(item.snapshot, outcome.missing, outcome.total);
+    // If a piece has been lost meanwhile, the next visit reads the list again.
+    if (item.kind === "install") this.#transfers.forget(item.snapshot);
+    of.visit.outcomes.set(item.kind, outcome);
+    this.#advance(of.visit, now);
+  }
+
+  #measure(request: OpenRequest, outcome: Outcome, { nowMs }: Now): void {
+    const { source, item, of, sentMs, arrivingMs } = request;
+    const requestedBytes = requestedBytesOf(item);
+    if (requestedBytes === undefined) return;
+    // Until its first byte, a long poll has only waited for commits.
+    const tookMs = nowMs - ("visit" in of ? sentMs : (arrivingMs ?? nowMs));
+    const visitMs = "visit" in of ? nowMs - of.visit.startedMs : tookMs;
+    const pacer = this.#pacers[downloadOf(item.kind)];
+    if (outcome.kind !== "new") pacer.forget(source);
+    else pacer.measure(source, { bytes: outcome.bytes, requestedBytes, tookMs, visitMs }, nowMs);
+    if (outcome.kind !== "new" && outcome.kind !== "checkpoint") return;
+    this.#leastDeadlineMs = Math.min(deadlineMs.longest, Math.max(deadlineMs.first, 2 * visitMs));
+    this.#deadlines.clear();
+  }
+
+  #cancel(request: OpenRequest, now: Now): void {
+    this.#effects.push({ type: "cancel", id: request.id });
+    this.#onOutcome(request, { kind: "silent" }, now);
+  }
+
+  /** Cancels the requests of strangers that have exceeded their deadline. Returns the next deadline. */
+  #cancelOverdue(now: Now): number {
+    let nextMs = Number.POSITIVE_INFINITY;
+    for (const request of [...this.#open.values()]) {
+      const { source, of, sentMs } = request;
+      if (classOf(source, now.sources) !== "strangers") continue;
+      const allowedMs = this.#deadlines.get(source) ?? this.#leastDeadlineMs;
+      const endMs = allowedMs + ("visit" in of ? of.visit.startedMs : sentMs + longPollMs);
+      if (now.nowMs < endMs) nextMs = Math.min(nextMs, endMs);
+      else {
+        this.#deadlines.set(source, Math.min(deadlineMs.longest, 2 * allowedMs));
+        this.#cancel(request, now);
+      }
+    }
+    return nextMs;
+  }
+
+  // ── long polls ──
+
+  /**
+   * Sends the polls that are due, unless a visit is about to bring the same batches. Returns when more may be due. The
+   * polls of a host that is behind would only repeat its visits.
+   */
+  #startPolls(now: Now): number {
+    const { broadcast, nowMs } = now;
+    const standing = this.#standingOf(now);
+    if (broadcast === undefined || standing === "behind") return Number.POSITIVE_INFINITY;
+    const { bytesMax, isDownloading } = this.#paceOf(now);
+    if ((isDownloading || standing === "stale") && nowMs < this.#hedgeAtMs(now))
+      return this.#hedgeAtMs(now);
+    for (const { source, mode } of broadcast.due(nowMs, (source) => this.#isSending(source)))
+      this.#send({ source, item: { kind: "poll", mode, bytesMax }, of: { broadcast } }, now);
+    return broadcast.wakeMs(nowMs);
+  }
+
+  #onPollOutcome({ source, item, of }: OpenRequest, outcome: Outcome, now: Now): void {
+    assert(item.kind === "poll" && "broadcast" in of, "a broadcast chose the poll");
+    const result = pollResult(outcome, now);
+    of.broadcast.onResult({ source, mode: item.mode }, result, now.nowMs);
+    if (result === "full") this.#polled.delete(source);
+    else this.#polled.add(source);
+    if (outcome.kind === "refused" && result !== "full") this.#hints.isPending = true;
+    if (outcome.kind === "new" && this.#paceOf(now).isDownloading) this.#hurryAll(now);
+  }
+
+  /** The lease has grown after a long time. If a visit brought it, the followed hosts have failed to. */
+  #blameNeighbours(input: SyncInput, now: Now): void {
+    const request = input.type === "outcome" ? this.#open.get(input.id) : undefined;
+    const isWithheld =
+      request !== undefined && "visit" in request.of && !this.#paceOf(now).isDownloading;
+    if (isWithheld && now.broadcast?.followed.includes(request.source) === false)
+      this.#effects.push({ type: "withheld" });
+  }
+}
+
+function classOf(source: string, { configured, committee }: SyncSources): SourceClass {
+  if (configured.includes(source)) return "configured";
+  return committee.includes(source) ? "committee" : "strangers";
+}
+
+/** The download that a request belongs to. */
+function downloadOf(kind: SyncItem["kind"]): "batches" | "pieces" | "history" {
+  if (kind === "history") return kind;
+  return kind === "list" || kind === "pieces" || kind === "install" ? "pieces" : "batches";
+}
+
+/** The bytes that a full response has; `undefined` for an item whose size the host does not choose. */
+function requestedBytesOf(item: SyncItem): number | undefined {
+  if (item.kind === "pieces") return item.pieces.reduce((sum, { bytes }) => sum + bytes, 0);
+  return "bytesMax" in item ? item.bytesMax : undefined;
+}
+
+function pollResult(outcome: Outcome, { position }: Now): SourceResult {
+  switch (outcome.kind) {
+    case "new":
+    case "checkpoint":
+      return "delivered";
+    case "announced":
+      return isAhead(outcome.progress, position.progress) ? { ahead: outcome.progress } : "empty";
+    case "refused":
+      return outcome.code === "NO_PLACE" ? "full" : "silent";
+    case "invalid":
+    case "silent":
+      return outcome.kind;
+    default:
+      return "empty";
+  }
+}

@@ -1,0 +1,46 @@
+// Tier: quick
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { epochSpans } from "../../../src/app/host/store/epochs/epoch-end.ts";
+import { HistoryGate } from "../../../src/app/host/sync/history-gate.ts";
+import { defined } from "../../../src/core/base/index.ts";
+import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sync/second-epoch.ts";
+
+/** A host that started from the snapshot of epoch 1, and lacks all batches before it. */
+async function gateOf() {
+  const { newest, verifier, end, batchesAfter } = await secondEpoch();
+  const store = await emptyStore(0);
+  store.batches.setEpochSpans(epochSpans(newest));
+  const gate = new HistoryGate({ store, network: newest, newest, verifier });
+  const position = () => defined(gate.position(), "a batch is missing");
+  const take = async (wire: Uint8Array, asked = position()): Promise<string> =>
+    kindOf(await gate.take(wire, asked));
+  return { gate, store, end, position, take, batchesAfter };
+}
+
+test("old batches are stored in parts, up to the end of their epoch", async () => {
+  const { gate, store, end, position, take, batchesAfter } = await gateOf();
+  for (let after = 0; after < end; after++) {
+    assert.deepEqual([position().after, position().epoch], [after, 0]);
+    assert.equal(await take(await batchesAfter(after, 1)), "new");
+  }
+  assert.deepEqual([gate.position(), store.past.until], [undefined, undefined]);
+  assert.ok(store.batches.has(end));
+});
+
+test("altered or truncated old batches, and those that leave a gap, are the source's fault", async () => {
+  const { store, take, batchesAfter } = await gateOf();
+  const first = await batchesAfter(0, 1);
+  for (const wire of [...alterationsOf(first, 40), first.subarray(0, -2), await batchesAfter(1)])
+    assert.deepEqual([await take(wire), store.past.until], ["fault", 0]);
+});
+
+test("overlapping responses count for their new part", async () => {
+  const { store, position, take, batchesAfter } = await gateOf();
+  const [asked, first, all] = [position(), await batchesAfter(0, 1), await batchesAfter(0)];
+  const kinds = await Promise.all([first, first, all, all].map((wire) => take(wire, asked)));
+  assert.deepEqual(
+    [kinds, store.past.until],
+    [["new", "overtaken", "new", "overtaken"], undefined],
+  );
+});

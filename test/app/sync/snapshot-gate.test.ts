@@ -1,0 +1,83 @@
+// Tier: quick
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { readPieceList, unfinishedTransfer } from "../../../src/app/host/store/index.ts";
+import { SnapshotGate } from "../../../src/app/host/sync/snapshot-gate.ts";
+import { defined } from "../../../src/core/base/index.ts";
+import type { SnapshotRef } from "../../../src/core/committee/index.ts";
+import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sync/second-epoch.ts";
+
+async function gateOf() {
+  const { newest, verifier, source, offer } = await secondEpoch();
+  const store = await emptyStore();
+  const gate = new SnapshotGate(store, { network: newest, verifier });
+  const taken = gate.takeOffer(offer);
+  assert.ok(taken.ok && taken.value.kind === "offer");
+  const { snapshot } = taken.value;
+  const list = await readPieceList(source.snapshots, snapshot);
+  assert.ok(list.ok);
+  const contentOf = async (ref: SnapshotRef): Promise<Uint8Array> =>
+    defined(await source.snapshots.read(ref), "the source has every piece");
+  const copy = async (refs: readonly SnapshotRef[]): Promise<void> => {
+    for (const ref of refs) assert.ok((await gate.put(ref, await contentOf(ref))).ok);
+  };
+  return { gate, store, snapshot, pieces: list.value.pieces, contentOf, copy };
+}
+
+test("an offer counts only if a verified committee has certified it", async () => {
+  const { genesis, verifier, offer, end } = await secondEpoch();
+  const { gate, store, snapshot } = await gateOf();
+  assert.deepEqual([snapshot.epoch, snapshot.commit], [1, end]);
+  for (const wire of [...alterationsOf(offer, 10), offer.subarray(0, -1)])
+    assert.equal(kindOf(gate.takeOffer(wire)), "fault");
+  const withoutHop = new SnapshotGate(store, { network: genesis, verifier });
+  assert.equal(kindOf(withoutHop.takeOffer(offer)), "fault");
+});
+
+test("an altered or truncated piece is refused, and not written", async (t) => {
+  const { gate, store, snapshot, contentOf } = await gateOf();
+  const put = t.mock.method(store.snapshots, "put");
+  const content = await contentOf(snapshot);
+  for (const bytes of [...alterationsOf(content, 3), content.subarray(0, -1)]) {
+    const result = await gate.put(snapshot, bytes);
+    assert.equal(!result.ok && result.error.code, "WRONG_PIECE");
+  }
+  assert.deepEqual([await gate.has(snapshot), put.mock.callCount()], [false, 0]);
+});
+
+test("a piece is written once, however many sources deliver it", async (t) => {
+  const { store, snapshot, copy } = await gateOf();
+  const put = t.mock.method(store.snapshots, "put");
+  await Promise.all([copy([snapshot]), copy([snapshot])]);
+  await copy([snapshot]);
+  assert.equal(put.mock.callCount(), 1);
+});
+
+test("a transfer continues after the stored pieces, and repeats a damaged one", async () => {
+  const { gate, store, snapshot, pieces, copy } = await gateOf();
+  const survey = (of = snapshot) => gate.survey(of, () => false);
+  const lacking = (missing: readonly SnapshotRef[]) => ({
+    ok: true,
+    value: { kind: "list", missing, total: pieces.length },
+  });
+  assert.equal(kindOf(await survey()), "fault");
+  await copy([snapshot]);
+  assert.deepEqual(await survey(), lacking(pieces));
+  assert.equal(kindOf(await survey({ ...snapshot, epoch: 2 })), "fault");
+  await copy(pieces);
+  assert.deepEqual(await survey(), lacking([]));
+  const damaged = defined(pieces[0], "a piece");
+  await store.snapshots.put(damaged, new Uint8Array(damaged.bytes));
+  assert.deepEqual(await survey(), lacking([damaged]));
+});
+
+test("a snapshot is installed only if it is complete, and still wanted", async () => {
+  const { gate, store, snapshot, pieces, copy } = await gateOf();
+  await copy([snapshot, ...pieces.slice(1)]);
+  assert.equal(await gate.install(snapshot, () => true), false);
+  await copy(pieces);
+  assert.equal(await gate.install(snapshot, () => false), false);
+  assert.equal(unfinishedTransfer(store.state), undefined);
+  assert.equal(await gate.install(snapshot, () => true), true);
+  assert.equal(unfinishedTransfer(store.state)?.digest, snapshot.digest);
+});

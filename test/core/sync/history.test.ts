@@ -1,0 +1,56 @@
+// Tier: quick
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { empty, LoopHost, type Reply, replyWith, trickling } from "../../support/sync/loop-host.ts";
+
+const gone = replyWith({ kind: "refused", code: "HISTORY_GONE" });
+const sick = replyWith({ kind: "refused", code: "SICK" });
+
+/** A host that lacks the batches before its snapshot. The three other writers respond so when asked for them. */
+function joiner(replies: readonly Reply[], { seed = 1, isWriter = true } = {}): LoopHost {
+  const host = new LoopHost({ seed, position: { isWriter, wantsHistory: true } });
+  host.respond = ({ source, item }) =>
+    (item.kind === "history" && replies[Number(source.slice(1))]) || empty;
+  return host;
+}
+
+test("a host goes on without old batches only after it has asked every source", () => {
+  for (const isWriter of [true, false])
+    for (let seed = 1; seed <= 8; seed++) {
+      const host = joiner([gone, gone, sick], { seed, isWriter });
+      while (!host.loop.isHistoryGone && host.nowMs < 1000) host.run(5);
+      const asked = new Set(host.sent("history").map(({ source }) => source));
+      assert.deepEqual([host.loop.isHistoryGone, asked.size], [true, 3]);
+    }
+});
+
+test("old batches count as gone only if all but f sources claim so", () => {
+  const isGone = (replies: readonly Reply[]): boolean => {
+    const host = joiner(replies);
+    host.run(60_000);
+    return host.loop.isHistoryGone;
+  };
+  assert.equal(isGone([gone, sick, sick]), false);
+  assert.equal(isGone([gone, empty, trickling]), false);
+  assert.equal(isGone([gone, gone, trickling]), true);
+});
+
+test("requests for old batches that are gone back off to one per hour, but never stop", () => {
+  const replies = [gone, gone, gone];
+  const host = joiner(replies);
+  host.run(2 * 3_600_000);
+  const before = host.sent("history").length;
+  host.run(2 * 3_600_000);
+  assert.deepEqual([host.loop.isHistoryGone, host.sent("history").length - before], [true, 6]);
+
+  replies[1] = replyWith({ kind: "new", bytes: 1000 }, 60_000);
+  host.run(3_700_000);
+  assert.equal(host.loop.isHistoryGone, false);
+  assert.ok(host.sent("history", "w1").length > before / 3 + 3);
+});
+
+test("a host that keeps no old batches requests none", () => {
+  const host = new LoopHost();
+  host.run(60_000);
+  assert.deepEqual([host.sent("history"), host.loop.isHistoryGone], [[], false]);
+});

@@ -1,0 +1,25 @@
+// Tier: quick
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { planOf, runPlan, seedsFrom } from "../../sim/index.ts";
+import { tier } from "../support/scope.ts";
+
+test("writers collude in at least a quarter of the worlds with seven or more", () => {
+  const jobs = [...seedsFrom(1, 6000)].filter(
+    ({ options }) => !options.epochs && !options.registers,
+  );
+  const large = jobs.map(({ seed, options }) => planOf(seed, options)).filter(({ n }) => n >= 7);
+  const colluding = large.filter(
+    ({ corrupt }) => corrupt.size >= 2 && new Set(corrupt.values()).size === 1,
+  );
+  assert.ok(colluding.length >= large.length / 4, `${colluding.length} of ${large.length}`);
+});
+
+// No scenario describes these faults. A search found the seeds; repeat it if the draws change.
+const openFaults = { "fork bomb": 3300, "filled blocks": 377, "slow uplink": 1144 };
+
+for (const [fault, seed] of Object.entries(openFaults))
+  test(`a seed finds an open fault of the DAG: ${fault}`, tier("ci"), async () => {
+    const { failure, expected } = await runPlan(planOf(seed, { stress: true }));
+    assert.deepEqual([failure, expected?.fault], [undefined, fault]);
+  });
