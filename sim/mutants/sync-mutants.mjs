@@ -3,8 +3,8 @@ export const syncMutants = [
   // ── the loop ──
   {
     file: "core/sync/pace.js",
-    find: "Math.max(firstBytes, ...valid.map(fittingBytes))",
-    put: "Math.max(firstBytes, Math.min(...valid.map(fittingBytes)))",
+    find: "Math.max(firstBytes, ...known.map(fittingBytes))",
+    put: "Math.max(firstBytes, Math.min(...known.map(fittingBytes)))",
     says: "sync: the slowest source sets the size of all responses",
     test: "core/sync/faulty-sources",
   },

@@ -38,8 +38,17 @@ export class HistorySources {
     attempt.claimsDropped = claimsDropped;
   }
 
-  /** The next batches are other ones now, so the earlier responses say nothing. */
-  onProgress(): void {
+  /** A source has delivered. The next batches are other ones, so all are asked again. Their claims stand meanwhile. */
+  onProgress(source: string, nowMs: number): void {
+    for (const attempt of this.#attempts.values()) {
+      attempt.backoff.reset();
+      attempt.dueMs = nowMs;
+    }
+    const attempt = this.#attempts.get(source);
+    if (attempt !== undefined) attempt.claimsDropped = false;
+  }
+
+  clear(): void {
     this.#attempts.clear();
   }
 

@@ -8,8 +8,8 @@ const growthMax = 4;
 const responseMs = 2000;
 /** How long the open visits run before a further slot starts, milliseconds. */
 const hedgeMs = { least: 1000, most: 30_000 };
-/** How long a measurement outlasts its visit's hedge delay, milliseconds. */
-const validMs = 30_000;
+/** How long a measurement counts for the size of responses, and beyond its own hedge delay for that. Milliseconds. */
+const validMs = { size: 600_000, hedge: 30_000 };
 const sourcesMax = 32;
 
 /** The size of responses, and the delay before a request is repeated at another source (a hedged request). */
@@ -20,7 +20,7 @@ export interface Pace {
   readonly isDownloading: boolean;
 }
 
-/** A response that verified and was new. `tookMs` is its duration, and `visitMs` that of its visit so far. */
+/** A response with batches or pieces. `bytes` is 0 if they had come from elsewhere. `tookMs` is its duration, and `visitMs` that of its visit so far. */
 export interface Measurement {
   readonly bytes: number;
   readonly requestedBytes: number;
@@ -28,19 +28,21 @@ export interface Measurement {
   readonly visitMs: number;
 }
 
-/**
- * Derives the pace for one kind of item from the last response of each source. The best source sets it, so a faulty one
- * cannot slow the others.
- */
+/** Whose measurements may lengthen the hedge delay: `count` of these `sources` must have one, so that one is honest. */
+export interface Witnesses {
+  readonly sources: readonly string[];
+  readonly count: number;
+}
+
+/** Derives the pace for one kind of item from the last response of each source. The best source sets it. */
 export class Pacer {
-  readonly #measured = new BoundedMap<string, Measurement & { readonly untilMs: number }>(
-    sourcesMax,
-    "least-recent",
-  );
+  readonly #measured = new BoundedMap<
+    string,
+    Measurement & { readonly source: string; readonly atMs: number }
+  >(sourcesMax, "least-recent");
 
   measure(source: string, measurement: Measurement, nowMs: number): void {
-    const untilMs = nowMs + validMs + Math.min(hedgeMs.most, 2 * measurement.visitMs);
-    this.#measured.set(source, { ...measurement, untilMs });
+    this.#measured.set(source, { ...measurement, source, atMs: nowMs });
   }
 
   /** The source's last response was of no use. */
@@ -48,20 +50,25 @@ export class Pacer {
     this.#measured.delete(source);
   }
 
-  paceAt(nowMs: number): Pace {
-    const valid = [...this.#measured.values()].filter(({ untilMs }) => nowMs < untilMs);
+  paceAt(nowMs: number, witnesses: Witnesses): Pace {
+    const known = [...this.#measured.values()].filter(({ atMs }) => nowMs < atMs + validMs.size);
     const bytesMax = Math.min(
       limits.syncBytesMax,
-      Math.max(firstBytes, ...valid.map(fittingBytes)),
+      Math.max(firstBytes, ...known.map(fittingBytes)),
     );
-    if (valid.length === 0) return { bytesMax, hedgeMs: hedgeMs.least, isDownloading: false };
+    const recent = known.filter(
+      ({ atMs, visitMs }) => nowMs < atMs + validMs.hedge + Math.min(hedgeMs.most, 2 * visitMs),
+    );
+    if (recent.length === 0) return { bytesMax, hedgeMs: hedgeMs.least, isDownloading: false };
+    const isWitnessed =
+      recent.filter(({ source }) => witnesses.sources.includes(source)).length >= witnesses.count;
     const expectedMs = Math.min(
-      ...valid.map((one) => one.visitMs * (isFull(one) ? Math.max(1, bytesMax / one.bytes) : 1)),
+      ...recent.map((one) => one.visitMs * (isFull(one) ? Math.max(1, bytesMax / one.bytes) : 1)),
     );
     return {
       bytesMax,
-      hedgeMs: Math.min(hedgeMs.most, Math.max(hedgeMs.least, 2 * expectedMs)),
-      isDownloading: valid.every((one) => isFull(one) || 2 * one.tookMs > hedgeMs.least),
+      hedgeMs: Math.min(hedgeMs.most, Math.max(hedgeMs.least, isWitnessed ? 2 * expectedMs : 0)),
+      isDownloading: recent.every((one) => isFull(one) || 2 * one.tookMs > hedgeMs.least),
     };
   }
 }

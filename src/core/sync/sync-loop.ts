@@ -39,6 +39,8 @@ const hintGapMs = { firstMs: 250, maxMs: 60_000 };
 /** A request in flight. It belongs to a visit, or is a poll that `broadcast` chose. */
 interface OpenRequest extends SyncRequest {
   readonly sentMs: number;
+  /** The deadline if its source is a stranger, milliseconds. */
+  readonly allowedMs: number;
   arrivingMs: number | undefined;
   readonly of: { readonly visit: Visit } | { readonly broadcast: Broadcast };
 }
@@ -64,8 +66,8 @@ export class SyncLoop {
   readonly #hints = { isPending: false, nextMs: 0, gap: new Backoff(hintGapMs) };
   /** The classes in the order in which they get the next visit. */
   #turns: readonly SourceClass[] = sourceClasses;
-  /** The deadline of a stranger that has not exceeded it. */
-  #leastDeadlineMs = deadlineMs.first;
+  /** Whether, since the lease went stale, a host that this one does not follow was the last to deliver. */
+  #isWithheld = false;
   /** The last commit when the last visit ended. */
   #visitedCommit = 0;
   #wantedHistory = false;
@@ -97,7 +99,7 @@ export class SyncLoop {
     const wasStarved = this.#standing.isStarved(nowMs);
     if (this.#standing.observe(view.position, nowMs)) this.#trustHints(nowMs);
     view.broadcast?.onProgress(view.position.progress);
-    if (wasStarved && !this.#standing.isStarved(nowMs)) this.#blameNeighbours(input, now);
+    if (wasStarved) this.#blameNeighbours(input, now);
     this.#dispatch(input, now);
     this.#updateWants(now);
     const wakeTimes = [this.#cancelOverdue(now), this.#followHint(now)];
@@ -149,7 +151,7 @@ export class SyncLoop {
     const inUse = this.#visits.map((visit) => offerOf(visit)?.digest);
     this.#transfers.retain(position.executed, (digest) => inUse.includes(digest));
     if (position.wantsHistory && !this.#wantedHistory) {
-      this.#history.onProgress();
+      this.#history.clear();
       for (const rotation of Object.values(this.#rotations)) rotation.hurry(Infinity);
     }
     this.#wantedHistory = position.wantsHistory;
@@ -168,8 +170,15 @@ export class SyncLoop {
     return !now.position.isWriter && this.#standingOf(now) === "current";
   }
 
-  #paceOf({ nowMs }: Now, kind: SyncItem["kind"] = "batches"): Pace {
-    return this.#pacers[downloadOf(kind)].paceAt(nowMs);
+  /** A host that is behind soon measures an honest source. For any other, those may have nothing to send. */
+  #paceOf(now: Now, kind: SyncItem["kind"] = "batches"): Pace {
+    const { committee, configured, faults } = now.sources;
+    const sources = [...configured, ...committee];
+    const count = this.#standingOf(now) === "behind" ? 0 : Math.min(faults.f + 1, sources.length);
+    return this.#pacers[downloadOf(kind)].paceAt(now.nowMs, {
+      sources,
+      count: kind === "history" ? 0 : count,
+    });
   }
 
   // ── hints ──
@@ -207,8 +216,10 @@ export class SyncLoop {
 
   /** When all open visits will have run long enough for a further request to start. */
   #hedgeAtMs(now: Now): number {
+    const isCostly = ({ source, wantsBatches }: Visit): boolean =>
+      wantsBatches || classOf(source, now.sources) !== "strangers";
     const endOf = ({ item, of }: OpenRequest): number =>
-      "visit" in of
+      "visit" in of && isCostly(of.visit)
         ? of.visit.startedMs +
           Math.max(this.#paceOf(now).hedgeMs, this.#paceOf(now, item.kind).hedgeMs)
         : Number.NEGATIVE_INFINITY;
@@ -225,7 +236,7 @@ export class SyncLoop {
       const pauseMs = this.#pauseMs(sourceClass, sources, now);
       const rotation = this.#rotations[sourceClass];
       if (now.nowMs >= rotation.dueMs(pauseMs) && this.#visitNext(sourceClass, sources, now))
-        return this.#hedgeAtMs(now);
+        return Math.max(now.nowMs + 1, this.#hedgeAtMs(now));
       wakeMs = Math.min(wakeMs, rotation.dueMs(pauseMs));
     }
     return wakeMs;
@@ -255,8 +266,13 @@ export class SyncLoop {
     return [...strangers].filter((source) => classOf(source, sources) === "strangers");
   }
 
-  #isHistoryDue(source: string, { position, nowMs }: Now): boolean {
-    return position.wantsHistory && this.#history.isDue(source, nowMs);
+  #isHistoryDue(source: string, now: Now): boolean {
+    const { position, sources, nowMs } = now;
+    return (
+      position.wantsHistory &&
+      !avoids(classOf(source, sources), now) &&
+      this.#history.isDue(source, nowMs)
+    );
   }
 
   #pauseMs(sourceClass: SourceClass, sources: readonly string[], now: Now): number {
@@ -282,9 +298,18 @@ export class SyncLoop {
     }
     this.#turns = [...this.#turns.filter((other) => other !== sourceClass), sourceClass];
     const wantsHistory = this.#isHistoryDue(source, now);
+    const { laterEpochAfter = 0, executed, replayMax } = now.position;
+    const prefersSnapshot = laterEpochAfter > executed + replayMax;
     if (wantsHistory) this.#history.onVisit(source, nowMs);
     this.#advance(
-      { source, startedMs: nowMs, wantsBatches, wantsHistory, outcomes: new Map() },
+      {
+        source,
+        startedMs: nowMs,
+        prefersSnapshot,
+        wantsBatches,
+        wantsHistory,
+        outcomes: new Map(),
+      },
       now,
     );
     return true;
@@ -292,9 +317,7 @@ export class SyncLoop {
 
   #wantsBatches(sourceClass: SourceClass, now: Now): boolean {
     if (this.#standingOf(now) !== "current") return true;
-    // A writer verifies batches on the thread that orders. Strangers get that chance only when it needs them.
-    if (now.position.isWriter && now.broadcast === undefined && sourceClass === "strangers")
-      return false;
+    if (avoids(sourceClass, now)) return false;
     return (
       this.#rotations[sourceClass].isUrgent || now.position.progress.commit <= this.#visitedCommit
     );
@@ -328,9 +351,10 @@ export class SyncLoop {
     const { nowMs } = now;
     const history = outcomes.get("history");
     const claimsDropped = history?.kind === "refused" && history.code === "HISTORY_GONE";
-    if (history?.kind === "new" || history?.kind === "overtaken") this.#history.onProgress();
+    if (history?.kind === "new" || history?.kind === "overtaken")
+      this.#history.onProgress(source, nowMs);
     else if (wantsHistory) this.#history.onFailure(source, { claimsDropped, nowMs });
-    if ([...outcomes.values()].every(({ kind }) => kind !== "silent"))
+    if (!hasProgress(visit) && [...outcomes.values()].every(({ kind }) => kind !== "silent"))
       this.#deadlines.delete(source);
     this.#visitedCommit = now.position.progress.commit;
     if (hasDelivered(visit) && this.#polled.has(source)) now.broadcast?.onDelivered?.(source);
@@ -342,7 +366,8 @@ export class SyncLoop {
 
   #send(request: Pick<OpenRequest, "source" | "item" | "of">, { nowMs }: Now): void {
     const id = this.#nextId++;
-    this.#open.set(id, { ...request, id, sentMs: nowMs, arrivingMs: undefined });
+    const allowedMs = this.#deadlines.get(request.source) ?? deadlineMs.first;
+    this.#open.set(id, { ...request, id, sentMs: nowMs, allowedMs, arrivingMs: undefined });
     this.#effects.push({ type: "request", id, source: request.source, item: request.item });
   }
 
@@ -364,15 +389,19 @@ export class SyncLoop {
     const { source, item, of, sentMs, arrivingMs } = request;
     const requestedBytes = requestedBytesOf(item);
     if (requestedBytes === undefined) return;
+    const pacer = this.#pacers[downloadOf(item.kind)];
+    if (outcome.kind !== "new" && outcome.kind !== "overtaken") return pacer.forget(source);
     // Until its first byte, a long poll has only waited for commits.
     const tookMs = nowMs - ("visit" in of ? sentMs : (arrivingMs ?? nowMs));
     const visitMs = "visit" in of ? nowMs - of.visit.startedMs : tookMs;
-    const pacer = this.#pacers[downloadOf(item.kind)];
-    if (outcome.kind !== "new") pacer.forget(source);
-    else pacer.measure(source, { bytes: outcome.bytes, requestedBytes, tookMs, visitMs }, nowMs);
-    if (outcome.kind !== "new" && outcome.kind !== "checkpoint") return;
-    this.#leastDeadlineMs = Math.min(deadlineMs.longest, Math.max(deadlineMs.first, 2 * visitMs));
+    const bytes = outcome.kind === "new" ? outcome.bytes : 0;
+    pacer.measure(source, { bytes, requestedBytes, tookMs, visitMs }, nowMs);
+    if (outcome.kind !== "new") return;
     this.#deadlines.clear();
+    this.#deadlines.set(
+      source,
+      Math.min(deadlineMs.longest, Math.max(deadlineMs.first, 2 * visitMs)),
+    );
   }
 
   #cancel(request: OpenRequest, now: Now): void {
@@ -384,9 +413,8 @@ export class SyncLoop {
   #cancelOverdue(now: Now): number {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const request of [...this.#open.values()]) {
-      const { source, of, sentMs } = request;
+      const { source, of, sentMs, allowedMs } = request;
       if (classOf(source, now.sources) !== "strangers") continue;
-      const allowedMs = this.#deadlines.get(source) ?? this.#leastDeadlineMs;
       const endMs = allowedMs + ("visit" in of ? of.visit.startedMs : sentMs + longPollMs);
       if (now.nowMs < endMs) nextMs = Math.min(nextMs, endMs);
       else {
@@ -425,19 +453,27 @@ export class SyncLoop {
     if (outcome.kind === "new" && this.#paceOf(now).isDownloading) this.#hurryAll(now);
   }
 
-  /** The lease has grown after a long time. If a visit brought it, the followed hosts have failed to. */
-  #blameNeighbours(input: SyncInput, now: Now): void {
+  /** If only visits have ended a long time without a lease, the followed hosts have failed to. */
+  #blameNeighbours(input: SyncInput, { broadcast, nowMs }: Now): void {
     const request = input.type === "outcome" ? this.#open.get(input.id) : undefined;
-    const isWithheld =
-      request !== undefined && "visit" in request.of && !this.#paceOf(now).isDownloading;
-    if (isWithheld && now.broadcast?.followed.includes(request.source) === false)
-      this.#effects.push({ type: "withheld" });
+    const kind = input.type === "outcome" ? input.outcome.kind : undefined;
+    if (request?.item.kind === "poll" && kind === "new") this.#isWithheld = false;
+    if (request?.item.kind === "batches" && (kind === "new" || kind === "checkpoint"))
+      this.#isWithheld ||= broadcast?.followed.includes(request.source) === false;
+    if (this.#standing.isStarved(nowMs)) return;
+    if (this.#isWithheld) this.#effects.push({ type: "withheld" });
+    this.#isWithheld = false;
   }
 }
 
 function classOf(source: string, { configured, committee }: SyncSources): SourceClass {
   if (configured.includes(source)) return "configured";
   return committee.includes(source) ? "committee" : "strangers";
+}
+
+/** A writer verifies batches on the thread that orders, so it takes them from strangers only when it is not current. */
+function avoids(sourceClass: SourceClass, { position, broadcast }: Now): boolean {
+  return sourceClass === "strangers" && position.isWriter && broadcast === undefined;
 }
 
 /** The download that a request belongs to. */

@@ -15,10 +15,24 @@ const order = [
   "history",
 ] as const satisfies readonly SyncItem["kind"][];
 
+/** The order for a host that is too far behind to replay. */
+const snapshotFirst: readonly (typeof order)[number][] = [
+  "hops",
+  "offer",
+  "list",
+  "pieces",
+  "install",
+  "batches",
+  "splits",
+  "history",
+];
+
 /** A visit asks one source once for each wanted item. */
 export interface Visit {
   readonly source: string;
   readonly startedMs: number;
+  /** Whether a later epoch began more than `replayMax` batches ahead, when the visit started. */
+  readonly prefersSnapshot: boolean;
   /** False if the host is current and advances by other means, so that a response could only be a second copy. */
   readonly wantsBatches: boolean;
   /** Whether this source's turn for old batches has come. */
@@ -67,8 +81,9 @@ export function nextItem(visit: Visit, context: VisitContext): SyncItem | undefi
     (outcome) => outcome?.kind === "new",
   );
   if (isSilent || isOutdated || context.position.isHalted) return undefined;
-  const asked = order.findLastIndex((kind) => outcomes.has(kind));
-  for (const kind of order.slice(asked + 1)) {
+  const kinds = visit.prefersSnapshot ? snapshotFirst : order;
+  const asked = kinds.findLastIndex((kind) => outcomes.has(kind));
+  for (const kind of kinds.slice(asked + 1)) {
     const item = itemIfWanted(kind, visit, context);
     if (item !== undefined) return item;
   }
@@ -85,8 +100,11 @@ function itemIfWanted(
   switch (kind) {
     case "hops":
       return { kind };
-    case "batches":
-      return visit.wantsBatches ? { kind, bytesMax } : undefined;
+    case "batches": {
+      // A snapshot that is on offer gets a head start.
+      const isSpared = offerOf(visit) !== undefined && !context.isReplayOverdue;
+      return visit.wantsBatches && !isSpared ? { kind, bytesMax } : undefined;
+    }
     case "offer":
       return wantsSnapshotAt(position.laterEpochAfter, visit, context) ? { kind } : undefined;
     case "list":

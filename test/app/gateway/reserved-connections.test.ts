@@ -38,9 +38,9 @@ test("a flood of connections leaves sixteen for each writer, and a writer gets n
   assert.equal(accepted(stranger, 5).length, 1);
 });
 
-test("a writer gets one large response when all slots are taken", () => {
+test("a writer gets eight large responses when all slots are taken", () => {
   const outflow = new Outflow(2, () => 0, oneWriter());
   const isAdmitted = (ip: string): boolean => outflow.enter(ip, () => undefined) !== undefined;
-  const admitted = [stranger, stranger, stranger, writer, writer].map(isAdmitted);
-  assert.deepEqual(admitted, [true, true, false, true, false]);
+  const admitted = [stranger, writer].map((ip) => Array(20).fill(ip).filter(isAdmitted).length);
+  assert.deepEqual(admitted, [2, 8]);
 });

@@ -69,6 +69,33 @@ test("a writer that never ends a response counts as tried for old batches", () =
   assert.ok(host.loop.isHistoryGone);
 });
 
+test("a source that trickles old batches does not undo the claims of the others", () => {
+  const host = new LoopHost({ position: { wantsHistory: true } });
+  host.respond = ({ source, item }) => {
+    if (item.kind !== "history") return empty;
+    if (source === "w0") return replyWith({ kind: "new", bytes: 300 }, 14_000);
+    return replyWith({ kind: "refused", code: "HISTORY_GONE" });
+  };
+  host.run(60_000);
+  assert.ok(host.loop.isHistoryGone);
+});
+
+test("one writer that delivers slowly does not delay a current host's visits to the others", () => {
+  const host = new LoopHost();
+  host.respond = ({ source, item }) =>
+    source === "w0" && item.kind === "batches"
+      ? replyWith({ kind: "new", bytes: 300 }, 15_000)
+      : empty;
+  host.run(140_000);
+  const times = host
+    .sent("hops")
+    .flatMap(({ source, sentMs }) => (source === "w0" ? [] : [sentMs]));
+  assert.ok(
+    times.every((ms, i) => ms - (times[i - 1] ?? 0) < 5000) && times.length > 30,
+    `${times}`,
+  );
+});
+
 test("checkpoints without their batches do not keep a reader from the writers", () => {
   const [bootstrapPeers, neighbours] = [namesOf("w", 3), namesOf("n", 3)];
   const options = { bootstrapPeers, neighbours: () => neighbours, followedMax: 2 };

@@ -45,8 +45,10 @@ test("requests for old batches that are gone back off to one per hour, but never
 
   replies[1] = replyWith({ kind: "new", bytes: 1000 }, 60_000);
   host.run(3_700_000);
-  assert.equal(host.loop.isHistoryGone, false);
   assert.ok(host.sent("history", "w1").length > before / 3 + 3);
+  replies[2] = replies[1];
+  host.run(180_000);
+  assert.equal(host.loop.isHistoryGone, false);
 });
 
 test("a host that keeps no old batches requests none", () => {

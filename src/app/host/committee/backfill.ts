@@ -69,12 +69,20 @@ export class Backfill implements Service {
     const directoriesFrom = config.retain.heights === "all" ? archive.directoriesFrom : 0;
     if (!lacksHistory && directoriesFrom === 0) return;
     const height = stored === undefined ? directoriesFrom : readBigEndian(stored);
-    await tasks.run("fetch the past", async () => {
-      // The newest content comes first. Later heights arrive through normal replication.
-      while (content.height < height && !this.#isStopped) await this.#pause(pollEveryMs);
-      if (lacksHistory && !this.#isStopped) await this.#fetchHistory();
-      await this.#fetchRetained(height);
-    });
+    let wasIncomplete = false;
+    const fetchPast = (): Promise<unknown> =>
+      tasks.run("fetch the past", async () => {
+        // The newest content comes first. Later heights arrive through normal replication.
+        while (content.height < height && !this.#isStopped) await this.#pause(pollEveryMs);
+        if (lacksHistory && !this.#isStopped) await this.#fetchHistory();
+        wasIncomplete = store.past.until !== undefined;
+        await this.#fetchRetained(height);
+      });
+    await fetchPast();
+    if (!wasIncomplete) return;
+    // A source that returns with the old batches may also have the change lists and files that no other had.
+    while (store.past.until !== undefined && !this.#isStopped) await this.#pause(pollEveryMs);
+    if (!this.#isStopped) await fetchPast();
   }
 
   async #fetchHistory(): Promise<void> {

@@ -96,7 +96,7 @@ export function openEpochStorage(
   const swarmNeighbours = options.usesSwarm ? neighbours : undefined;
   const archive = new Archive(state, network);
   const isConfigured = (url: string): boolean =>
-    options.sources.some((source) => url.startsWith(`${source}/`));
+    config.sync.from.some((source) => url.startsWith(`${source.replace(/\/+$/, "")}/`));
   const keys = new SourceKeys(network, (url) => isConfigured(url) || neighbours.ssrfGuard(url));
   const isTrusted = (source: string): boolean => {
     const key = keys.keyOf(source);

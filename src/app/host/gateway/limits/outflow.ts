@@ -11,6 +11,8 @@ const tiers = [
 ];
 const leastBufferBytes = limits.blobChunkBytes / 4;
 const concurrentReads = 8;
+/** Responses that a writer gets even when all slots are taken: the pieces of a visit, and some content. */
+const reservedPerWriter = 8;
 /** A response whose client has read nothing for this long is aborted when its slot is needed, milliseconds. */
 const stalledMs = 30_000;
 
@@ -33,7 +35,7 @@ interface ActiveResponse {
  * are taken, a new response gets the slot of a stalled one, preferably from the origin with the most responses.
  */
 export class Outflow {
-  /** Bound: `httpFlowsMax` slots, and one response per writer. A further response evicts one that has stalled for 30 s, or else gets 503. */
+  /** Bound: `httpFlowsMax` slots, and a few responses per writer. A further response evicts one that has stalled for 30 s, or else gets 503. */
   readonly #byOrigin = new Map<string, Set<ActiveResponse>>();
   readonly #slotsMax: number;
   readonly #now: () => number;
@@ -65,8 +67,8 @@ export class Outflow {
         ? Math.min(1, bufferBytes / limits.blobChunkBytes)
         : Math.max(1, Math.ceil(bytes / limits.blobChunkBytes));
     const origin = originOf(ip);
-    // A writer that catches up asks for one large response at a time, and always gets it.
-    const isReserved = (this.#byOrigin.get(origin)?.size ?? 0) < this.#writers.countAt(origin);
+    const isReserved =
+      (this.#byOrigin.get(origin)?.size ?? 0) < reservedPerWriter * this.#writers.countAt(origin);
     while (!isReserved && this.#slotsUsed + slots > this.#slotsMax)
       if (!this.#abortStalled()) return undefined;
     const responses = this.#byOrigin.get(origin) ?? new Set();
