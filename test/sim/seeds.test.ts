@@ -21,7 +21,14 @@ const corpus = JSON.parse(
 /**
  * Worlds of every kind, with every algorithm, that reach many states and kinds of misbehaviour for their running time.
  */
-const sample = [1001, 1006, 1014, 1015, 1046];
+const sample: readonly Job[] = [
+  { seed: 1001, options: { consensus: "collector" } },
+  { seed: 1006, options: {} },
+  { seed: 106, options: { epochs: true } },
+  { seed: 1015, options: { registers: true } },
+  { seed: 1046, options: { consensus: "pbft" } },
+  { seed: 216, options: { stress: true } },
+];
 /** More such worlds, which the consecutive seeds below do not include. */
 const further = [1024, 1028, 1047];
 
@@ -29,21 +36,9 @@ test(
   `${sample.length} seeds of every kind of world: the invariants hold`,
   tier("quick"),
   async () => {
-    const kinds = new Set<string>();
-    const jobs = sample.flatMap((seed) => [...seedsFrom(seed, 1)]);
-    const { failures, seeds, misbehaviours } = await campaign({
-      jobs: jobs.values(),
-      onSeed: ({ options }) => kinds.add(JSON.stringify({ ...options, stress: undefined })),
-    });
+    const { failures, seeds, misbehaviours } = await campaign({ jobs: sample.values() });
     assert.deepEqual(failures.map(reportOf), []);
     assert.equal(seeds, sample.length);
-    assert.deepEqual([...kinds].sort(), [
-      '{"consensus":"collector"}',
-      '{"consensus":"pbft"}',
-      '{"epochs":true}',
-      '{"registers":true}',
-      "{}",
-    ]);
     assert.ok(misbehaviours.size > 15, `${misbehaviours.size} kinds of misbehaviour`);
   },
 );
