@@ -364,9 +364,10 @@ class EpochRun {
     const { world } = this;
     const { writers, quorum } = world.newest.network;
     const isMember = (host: EpochHost): boolean => writers.some(({ name }) => name === host.name);
-    const voting = world.hosts.filter(
-      (host) => isMember(host) && host.isUp && (host.fate === undefined || host.fate === "voting"),
-    );
+    // The others ban a writer that replays old messages, so they cannot rely on it.
+    const voting = world.hosts
+      .filter((host) => isMember(host) && host.isUp && host !== world.replayer?.host)
+      .filter(({ fate }) => fate === undefined || fate === "voting");
     // The others must be able to go on without it.
     const host = this.#pick(
       world.hosts.filter(
