@@ -21,7 +21,7 @@ export interface ReturnReport {
   readonly failure: string | undefined;
 }
 
-/** With honest sources, a host receives at most this many times what it missed, and some bytes for headers and hops. */
+/** With honest sources at 128 kB/s, a host receives at most this many times what it missed, plus `overheadBytes`. */
 export const copiesMax = 2.5;
 const overheadBytes = 300_000;
 /** A writer of the DAG also gets the blocks of the last rounds over its links, some of them twice. Bytes. */
@@ -84,7 +84,7 @@ function boundsOf(
   const { f } = world.newest.network.faults;
   const faulty = world.hosts.filter(({ fate }) => fate !== undefined && fate !== "dead").length;
   // One copy per slot: the committee's, the strangers', the configured source's, and a long poll.
-  const copies = faulty === 0 ? copiesMax : f + 4;
+  const copies = faulty === 0 && rate >= 128 ? copiesMax : f + 4;
   const bytesMax =
     copies * missedBytes + overheadBytes + (isDagWriter(world, host) ? lastRoundsBytes : 0);
   const waitMs = world.ignoresHints ? noticeMs.unhinted : noticeMs.hinted;
