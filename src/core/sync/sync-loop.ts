@@ -42,7 +42,7 @@ interface OpenRequest extends SyncRequest {
   /** The deadline if its source is a stranger, milliseconds. */
   readonly allowedMs: number;
   arrivingMs: number | undefined;
-  readonly of: { readonly visit: Visit } | { readonly broadcast: Broadcast };
+  readonly owner: { readonly visit: Visit } | { readonly broadcast: Broadcast };
 }
 
 /** The view and the time of one step. */
@@ -140,7 +140,8 @@ export class SyncLoop {
 
   #onEnter(now: Now): void {
     for (const request of this.#open.values())
-      if ("broadcast" in request.of && request.arrivingMs === undefined) this.#cancel(request, now);
+      if ("broadcast" in request.owner && request.arrivingMs === undefined)
+        this.#cancel(request, now);
     this.#trustHints(now.nowMs);
     if (!this.#isQuiet(now)) return this.#hurryAll(now);
     for (const rotation of Object.values(this.#rotations)) rotation.pause(now.nowMs);
@@ -211,16 +212,16 @@ export class SyncLoop {
   // ── visits ──
 
   get #visits(): readonly Visit[] {
-    return [...this.#open.values()].flatMap(({ of }) => ("visit" in of ? [of.visit] : []));
+    return [...this.#open.values()].flatMap(({ owner }) => ("visit" in owner ? [owner.visit] : []));
   }
 
   /** When all open visits will have run long enough for a further request to start. */
   #hedgeAtMs(now: Now): number {
     const isCostly = ({ source, wantsBatches }: Visit): boolean =>
       wantsBatches || classOf(source, now.sources) !== "strangers";
-    const endOf = ({ item, of }: OpenRequest): number =>
-      "visit" in of && isCostly(of.visit)
-        ? of.visit.startedMs +
+    const endOf = ({ item, owner }: OpenRequest): number =>
+      "visit" in owner && isCostly(owner.visit)
+        ? owner.visit.startedMs +
           Math.max(this.#paceOf(now).hedgeMs, this.#paceOf(now, item.kind).hedgeMs)
         : Number.NEGATIVE_INFINITY;
     return Math.max(...[...this.#open.values()].map(endOf));
@@ -343,7 +344,7 @@ export class SyncLoop {
       transfers: this.#transfers,
     });
     if (item === undefined) this.#endVisit(visit, now);
-    else this.#send({ source: visit.source, item, of: { visit } }, now);
+    else this.#send({ source: visit.source, item, owner: { visit } }, now);
   }
 
   #endVisit(visit: Visit, now: Now): void {
@@ -364,7 +365,7 @@ export class SyncLoop {
 
   // ── requests ──
 
-  #send(request: Pick<OpenRequest, "source" | "item" | "of">, { nowMs }: Now): void {
+  #send(request: Pick<OpenRequest, "source" | "item" | "owner">, { nowMs }: Now): void {
     const id = this.#nextId++;
     const allowedMs = this.#deadlines.get(request.source) ?? deadlineMs.first;
     this.#open.set(id, { ...request, id, sentMs: nowMs, allowedMs, arrivingMs: undefined });
@@ -372,28 +373,28 @@ export class SyncLoop {
   }
 
   #onOutcome(request: OpenRequest, outcome: Outcome, now: Now): void {
-    const { id, item, of } = request;
+    const { id, item, owner } = request;
     this.#open.delete(id);
     this.#transfers.release(id);
     this.#measure(request, outcome, now);
-    if ("broadcast" in of) return this.#onPollOutcome(request, outcome, now);
+    if ("broadcast" in owner) return this.#onPollOutcome(request, outcome, now);
     if (item.kind === "list" && outcome.kind === "list")
       this.#transfers.begin(item.snapshot, outcome.missing, outcome.total);
     // If a piece has been lost meanwhile, the next visit reads the list again.
     if (item.kind === "install") this.#transfers.forget(item.snapshot);
-    of.visit.outcomes.set(item.kind, outcome);
-    this.#advance(of.visit, now);
+    owner.visit.outcomes.set(item.kind, outcome);
+    this.#advance(owner.visit, now);
   }
 
   #measure(request: OpenRequest, outcome: Outcome, { nowMs }: Now): void {
-    const { source, item, of, sentMs, arrivingMs } = request;
+    const { source, item, owner, sentMs, arrivingMs } = request;
     const requestedBytes = requestedBytesOf(item);
     if (requestedBytes === undefined) return;
     const pacer = this.#pacers[downloadOf(item.kind)];
     if (outcome.kind !== "new" && outcome.kind !== "overtaken") return pacer.forget(source);
     // Until its first byte, a long poll has only waited for commits.
-    const tookMs = nowMs - ("visit" in of ? sentMs : (arrivingMs ?? nowMs));
-    const visitMs = "visit" in of ? nowMs - of.visit.startedMs : tookMs;
+    const tookMs = nowMs - ("visit" in owner ? sentMs : (arrivingMs ?? nowMs));
+    const visitMs = "visit" in owner ? nowMs - owner.visit.startedMs : tookMs;
     const bytes = outcome.kind === "new" ? outcome.bytes : 0;
     pacer.measure(source, { bytes, requestedBytes, tookMs, visitMs }, nowMs);
     if (outcome.kind !== "new") return;
@@ -413,9 +414,9 @@ export class SyncLoop {
   #cancelOverdue(now: Now): number {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const request of [...this.#open.values()]) {
-      const { source, of, sentMs, allowedMs } = request;
+      const { source, owner, sentMs, allowedMs } = request;
       if (classOf(source, now.sources) !== "strangers") continue;
-      const endMs = allowedMs + ("visit" in of ? of.visit.startedMs : sentMs + longPollMs);
+      const endMs = allowedMs + ("visit" in owner ? owner.visit.startedMs : sentMs + longPollMs);
       if (now.nowMs < endMs) nextMs = Math.min(nextMs, endMs);
       else {
         this.#deadlines.set(source, Math.min(deadlineMs.longest, 2 * allowedMs));
@@ -439,14 +440,14 @@ export class SyncLoop {
     if ((isDownloading || standing === "stale") && nowMs < this.#hedgeAtMs(now))
       return this.#hedgeAtMs(now);
     for (const { source, mode } of broadcast.due(nowMs, (source) => this.#isSending(source)))
-      this.#send({ source, item: { kind: "poll", mode, bytesMax }, of: { broadcast } }, now);
+      this.#send({ source, item: { kind: "poll", mode, bytesMax }, owner: { broadcast } }, now);
     return broadcast.wakeMs(nowMs);
   }
 
-  #onPollOutcome({ source, item, of }: OpenRequest, outcome: Outcome, now: Now): void {
-    assert(item.kind === "poll" && "broadcast" in of, "a broadcast chose the poll");
+  #onPollOutcome({ source, item, owner }: OpenRequest, outcome: Outcome, now: Now): void {
+    assert(item.kind === "poll" && "broadcast" in owner, "a broadcast chose the poll");
     const result = pollResult(outcome, now);
-    of.broadcast.onResult({ source, mode: item.mode }, result, now.nowMs);
+    owner.broadcast.onResult({ source, mode: item.mode }, result, now.nowMs);
     if (result === "full") this.#polled.delete(source);
     else this.#polled.add(source);
     if (outcome.kind === "refused" && result !== "full") this.#hints.isPending = true;
@@ -471,7 +472,7 @@ function classOf(source: string, { configured, committee }: SyncSources): Source
   return committee.includes(source) ? "committee" : "strangers";
 }
 
-/** A writer verifies batches on the thread that orders, so it takes them from strangers only when it is not current. */
+/** A writer verifies batches on the thread that orders, so it takes no old ones from strangers, and new ones only if it is not current. */
 function avoids(sourceClass: SourceClass, { position, broadcast }: Now): boolean {
   return sourceClass === "strangers" && position.isWriter && broadcast === undefined;
 }
