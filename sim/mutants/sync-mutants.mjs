@@ -37,8 +37,8 @@ export const syncMutants = [
     test: "core/sync/visits",
   },
   {
-    file: "core/sync/sync-loop.js",
-    find: "hints.nextMs = now.nowMs + hints.gap.next();",
+    file: "core/sync/hints.js",
+    find: "this.#nextMs = nowMs + this.#gap.next();",
     put: "",
     says: "sync: false hints multiply the visits",
     test: "core/sync/visits",
@@ -80,7 +80,7 @@ export const syncMutants = [
   },
   {
     file: "core/sync/visit.js",
-    find: "(isReplayOverdue && !isReplaying)",
+    find: "(isReplayOverdue && isUnsupplied)",
     put: "false",
     says: "dropped history: a host near a later epoch waits for batches or a change list forever",
     test: "core/sync/snapshots",

@@ -1,12 +1,4 @@
-import {
-  assert,
-  Backoff,
-  BoundedMap,
-  BoundedSet,
-  limits,
-  type Prng,
-  unreachable,
-} from "../base/index.ts";
+import { assert, BoundedMap, BoundedSet, limits, type Prng, unreachable } from "../base/index.ts";
 import { type Broadcast, isAhead, type SourceResult } from "../broadcast/index.ts";
 import type {
   Outcome,
@@ -18,6 +10,7 @@ import type {
   SyncView,
   TransferProgress,
 } from "./contract.ts";
+import { Hints } from "./hints.ts";
 import { HistorySources } from "./history-sources.ts";
 import { type Pace, Pacer } from "./pace.ts";
 import { Rotation } from "./rotation.ts";
@@ -33,8 +26,6 @@ type SourceClass = (typeof sourceClasses)[number];
 const deadlineMs = { first: 30_000, longest: 1_920_000, strangersMax: 256 };
 /** The longest time that a source holds a long poll, milliseconds. */
 const longPollMs = 20_000;
-/** Least time between two hints that are followed, milliseconds. It doubles until the host advances. */
-const hintGapMs = { firstMs: 250, maxMs: 60_000 };
 
 /** A request in flight. It belongs to a visit, or is a poll that `broadcast` chose. */
 interface OpenRequest extends SyncRequest {
@@ -63,7 +54,7 @@ export class SyncLoop {
   readonly #deadlines = new BoundedMap<string, number>(deadlineMs.strangersMax, "least-recent");
   /** The sources that this host has polled lately, except those without a free follower slot. */
   readonly #polled = new BoundedSet<string>(limits.committeeWritersMax, "least-recent");
-  readonly #hints = { isPending: false, nextMs: 0, gap: new Backoff(hintGapMs) };
+  readonly #hints = new Hints();
   /** The classes in the order in which they get the next visit. */
   #turns: readonly SourceClass[] = sourceClasses;
   /** Whether, since the lease went stale, a host that this one does not follow was the last to deliver. */
@@ -97,12 +88,14 @@ export class SyncLoop {
     const now = { ...view, nowMs };
     this.#effects = [];
     const wasStarved = this.#standing.isStarved(nowMs);
-    if (this.#standing.observe(view.position, nowMs)) this.#trustHints(nowMs);
+    if (this.#standing.observe(view.position, nowMs)) this.#hints.onAdvanced(nowMs);
     view.broadcast?.onProgress(view.position.progress);
     if (wasStarved) this.#blameNeighbours(input, now);
     this.#dispatch(input, now);
     this.#updateWants(now);
-    const wakeTimes = [this.#cancelOverdue(now), this.#followHint(now)];
+    const deadlineAtMs = this.#cancelOverdue(now);
+    if (this.#hints.take(nowMs)) this.#hurryAll(now);
+    const wakeTimes = [deadlineAtMs, this.#hints.dueMs];
     if (!view.position.isHalted) wakeTimes.push(this.#startVisit(now), this.#startPolls(now));
     // What is wanted also changes without an input: leases age, and execution goes on.
     this.#effects.push({ type: "wake", atMs: Math.min(nowMs + eagerPauseMs, ...wakeTimes) });
@@ -116,11 +109,10 @@ export class SyncLoop {
       case "tick":
         return;
       case "hint":
-        this.#hints.isPending = true;
-        return;
+        return this.#hints.add();
       case "claim":
         now.broadcast?.onClaim(input.source, input.progress, now.nowMs);
-        this.#hints.isPending ||= input.progress.epoch > now.position.progress.epoch;
+        if (input.progress.epoch > now.position.progress.epoch) this.#hints.add();
         return;
       case "arriving": {
         const request = this.#open.get(input.id);
@@ -142,7 +134,7 @@ export class SyncLoop {
     for (const request of this.#open.values())
       if ("broadcast" in request.owner && request.arrivingMs === undefined)
         this.#cancel(request, now);
-    this.#trustHints(now.nowMs);
+    this.#hints.onAdvanced(now.nowMs);
     if (!this.#isQuiet(now)) return this.#hurryAll(now);
     for (const rotation of Object.values(this.#rotations)) rotation.pause(now.nowMs);
   }
@@ -180,24 +172,6 @@ export class SyncLoop {
       sources,
       count: kind === "history" ? 0 : count,
     });
-  }
-
-  // ── hints ──
-
-  #trustHints(nowMs: number): void {
-    this.#hints.gap.reset();
-    this.#hints.nextMs = Math.min(this.#hints.nextMs, nowMs + hintGapMs.firstMs);
-  }
-
-  /** Ends the pauses if a hint is due. Returns when a pending one will be. */
-  #followHint(now: Now): number {
-    const hints = this.#hints;
-    if (!hints.isPending) return Number.POSITIVE_INFINITY;
-    if (now.nowMs < hints.nextMs) return hints.nextMs;
-    hints.isPending = false;
-    hints.nextMs = now.nowMs + hints.gap.next();
-    this.#hurryAll(now);
-    return Number.POSITIVE_INFINITY;
   }
 
   #hurryAll(now: Now): void {
@@ -299,20 +273,9 @@ export class SyncLoop {
     }
     this.#turns = [...this.#turns.filter((other) => other !== sourceClass), sourceClass];
     const wantsHistory = this.#isHistoryDue(source, now);
-    const { laterEpochAfter = 0, executed, replayMax } = now.position;
-    const prefersSnapshot = laterEpochAfter > executed + replayMax;
     if (wantsHistory) this.#history.onVisit(source, nowMs);
-    this.#advance(
-      {
-        source,
-        startedMs: nowMs,
-        prefersSnapshot,
-        wantsBatches,
-        wantsHistory,
-        outcomes: new Map(),
-      },
-      now,
-    );
+    const visit = { source, startedMs: nowMs, wantsBatches, wantsHistory, outcomes: new Map() };
+    this.#advance(visit, now);
     return true;
   }
 
@@ -450,7 +413,7 @@ export class SyncLoop {
     owner.broadcast.onResult({ source, mode: item.mode }, result, now.nowMs);
     if (result === "full") this.#polled.delete(source);
     else this.#polled.add(source);
-    if (outcome.kind === "refused" && result !== "full") this.#hints.isPending = true;
+    if (outcome.kind === "refused" && result !== "full") this.#hints.add();
     if (outcome.kind === "new" && this.#paceOf(now).isDownloading) this.#hurryAll(now);
   }
 

@@ -3,36 +3,22 @@ import type { Pace } from "./pace.ts";
 import type { SnapshotTransfers } from "./snapshot-transfers.ts";
 import type { Standing } from "./standing.ts";
 
-/** The order in which a visit asks for items. */
+/** A visit always asks for the first of these items that is wanted, and that it has not asked for yet. */
 const order = [
   "hops",
-  "batches",
   "offer",
   "list",
   "pieces",
   "install",
+  "batches",
   "splits",
   "history",
 ] as const satisfies readonly SyncItem["kind"][];
-
-/** The order for a host that is too far behind to replay. */
-const snapshotFirst: readonly (typeof order)[number][] = [
-  "hops",
-  "offer",
-  "list",
-  "pieces",
-  "install",
-  "batches",
-  "splits",
-  "history",
-];
 
 /** A visit asks one source once for each wanted item. */
 export interface Visit {
   readonly source: string;
   readonly startedMs: number;
-  /** Whether a later epoch began more than `replayMax` batches ahead, when the visit started. */
-  readonly prefersSnapshot: boolean;
   /** False if the host is current and advances by other means, so that a response could only be a second copy. */
   readonly wantsBatches: boolean;
   /** Whether this source's turn for old batches has come. */
@@ -81,10 +67,8 @@ export function nextItem(visit: Visit, context: VisitContext): SyncItem | undefi
     (outcome) => outcome?.kind === "new",
   );
   if (isSilent || isOutdated || context.position.isHalted) return undefined;
-  const kinds = visit.prefersSnapshot ? snapshotFirst : order;
-  const asked = kinds.findLastIndex((kind) => outcomes.has(kind));
-  for (const kind of kinds.slice(asked + 1)) {
-    const item = itemIfWanted(kind, visit, context);
+  for (const kind of order) {
+    const item = outcomes.has(kind) ? undefined : itemIfWanted(kind, visit, context);
     if (item !== undefined) return item;
   }
   return undefined;
@@ -129,8 +113,8 @@ function wantsSnapshotAt(
 ): boolean {
   if (commit === undefined || commit <= executed) return false;
   const batches = outcomes.get("batches")?.kind;
-  const isReplaying = batches === "new" || batches === "overtaken";
-  return commit > executed + replayMax || (isReplayOverdue && !isReplaying);
+  const isUnsupplied = batches !== undefined && batches !== "new" && batches !== "overtaken";
+  return commit > executed + replayMax || (isReplayOverdue && isUnsupplied);
 }
 
 function snapshotItem(

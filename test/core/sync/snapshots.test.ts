@@ -64,6 +64,16 @@ describe("when a snapshot is wanted", () => {
     assert.deepEqual(offers, [0, 1]);
   });
 
+  test("before any batches, also if the host learns of the epoch during a visit", () => {
+    const { host } = behind(5000);
+    host.move({ laterEpochAfter: undefined });
+    host.run(1);
+    assert.equal(host.sent("hops").length, 1);
+    host.move({ laterEpochAfter: 5000 });
+    host.run(100);
+    assert.deepEqual([host.sent("offer").length, host.sent("batches").length], [1, 0]);
+  });
+
   test("after 10 s if no source supplies the batches before a near epoch", () => {
     const { host } = behind(5);
     host.run(9900);
