@@ -97,8 +97,8 @@ export class SwarmHost {
       isBootstrapPeer: () => kind === "writer",
       ownRecord: () => this.record,
       progress: () => this.progress,
-      onClaim: (url, progress) => {
-        this.step({ type: "claim", source: url, progress });
+      onClaim: (_, progress) => {
+        if (isAhead(progress, this.progress)) this.step({ type: "hint" });
       },
       // Sybils contact only one another.
       mayContact: (url) => kind !== "sybil" || url.includes("sybil"),

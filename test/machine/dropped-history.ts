@@ -5,15 +5,19 @@ import assert from "node:assert/strict";
 import { mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ContentFetcher } from "../../src/app/host/content/index.ts";
+import { Archive } from "../../src/app/host/store/index.ts";
+import { logKeys } from "../../src/app/host/store/keys.ts";
 import { CatchUp, HopGate } from "../../src/app/host/sync/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { defined, ok } from "../../src/core/base/index.ts";
+import { decodeLeaf, updateOf } from "../../src/core/mirror/index.ts";
 import { reconfigure, signsAgain, start, stop } from "../walk/steps/accidents.ts";
 import { endEpoch, joined } from "../walk/steps/members.ts";
 import { found, operate } from "../walk/steps/split.ts";
 import { statusOf, World } from "../walk/world.ts";
 import { life } from "./events.ts";
 import { simulated } from "./ground.ts";
+import { storeIn } from "./hosts.ts";
 
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all(allCommands.map(({ load }) => load()));
@@ -25,11 +29,18 @@ async function passEpoch(world: World): Promise<void> {
   await sleep(10_000);
 }
 
+function firstChangeList(archive: Archive): string | undefined {
+  for (let i = 0; ; i++) {
+    const leaf = decodeLeaf(defined(archive.leaf(i), "a leaf of an update"));
+    if (leaf.ok && leaf.value.kind === "update")
+      return updateOf(defined(archive.outcome(leaf.value.id), "an outcome").wire)?.changes.digest;
+  }
+}
+
 /** Each disables one way in which a host is told of a later epoch. */
 const mutes: Readonly<Record<string, () => void>> = {
   hints() {
-    for (const name of ["hint", "onClaim"] as const)
-      mock.method(CatchUp.prototype, name, () => undefined);
+    mock.method(CatchUp.prototype, "hint", () => undefined);
   },
   pushes() {
     const { take } = HopGate.prototype;
@@ -96,6 +107,36 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await start(world, "w3");
     await sleep(60_000);
     await signsAgain(world, "w3");
+  },
+  /** Only w3 keeps the past, and returns late. r0 restarts as soon as it has the old batches. */
+  async lateHistory(world) {
+    const keepAll = (home: string) =>
+      editConfig(home, { retain: { history: "all", heights: "all" } });
+    await stop(world, "r0");
+    await keepAll(world.host("r0").home);
+    await reconfigure(world, "w3", keepAll);
+    for (let i = 0; i < 3; i++) await passEpoch(world);
+    await sleep(30_000);
+    const stateOf = (name: string) =>
+      defined(storeIn(`${world.host(name).home}/data/state`), "a state");
+    const list = firstChangeList(new Archive(stateOf("w3"), await world.newestNetwork()));
+    const hasList = async () =>
+      (await fetch(`${world.host("r0").url}/.smalti/blob/sha256/${list}`)).ok;
+    await stop(world, "w3");
+    await start(world, "r0");
+    await sleep(200_000);
+    await start(world, "w3");
+    assert.equal(await hasList(), false);
+    for (let ms = 0; stateOf("r0").get(logKeys.past) !== undefined; ms += 10) {
+      assert.ok(ms < 600_000, "the old batches arrive");
+      await sleep(10);
+    }
+    await simulated.terminate?.("r0");
+    await stop(world, "r0");
+    await start(world, "r0");
+    await sleep(30_000);
+    assert.equal(await hasList(), true);
+    await stop(world, "r0");
   },
   async soleSource(world) {
     await stop(world, "r0");

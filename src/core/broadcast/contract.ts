@@ -51,8 +51,6 @@ export interface Broadcast {
   readonly followed: readonly string[];
   /** Reports the progress of this host. */
   onProgress(progress: Progress): void;
-  /** Reports an unauthenticated claim that a source has `progress`. */
-  onClaim(source: string, progress: Progress, nowMs: number): void;
   /** Reports that a source which this host has polled before was the first to deliver something, outside a poll. */
   onDelivered?(source: string): void;
   /** Returns the requests to send now, but none to a busy source. The host reports each result with {@link onResult}. */

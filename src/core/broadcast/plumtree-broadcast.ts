@@ -34,8 +34,8 @@ export class PlumtreeBroadcast implements Broadcast {
   readonly #followedMax: number;
   readonly #time = new MonotonicClock();
   /**
-   * Source → its request in flight. Bound: one per source: 2 × `followedMax` long polls, and the short requests for
-   * announcements.
+   * Source → its request in flight. Bound: one per source: 2 × `followedMax` long polls, and `followedMax` requests for
+   * announced commits.
    */
   readonly #inFlight = new Map<string, OpenRequest>();
   /** Bound: the sources that were contacted recently; each is removed after a minute at most. */
@@ -67,6 +67,7 @@ export class PlumtreeBroadcast implements Broadcast {
     assert(new Set(this.#followed).size === this.#followed.length, "a source is followed once");
     assert(this.#announcements.size <= announcedMax, "pending announcements are bounded");
     assert(this.#longPolls <= 2 * this.#followedMax, "long polls are bounded");
+    assert(this.#inFlight.size <= 3 * this.#followedMax, "grafts are bounded");
     assert(
       [...this.#announcements.values()].every(({ progress }) => isAhead(progress, this.#progress)),
       "pending announcements are ahead of this host",
@@ -78,15 +79,6 @@ export class PlumtreeBroadcast implements Broadcast {
     for (const [source, announcement] of this.#announcements)
       if (!isAhead(announcement.progress, progress)) this.#announcements.delete(source);
     this.#assertInvariants();
-  }
-
-  /**
-   * Records an unauthenticated claim about the progress of a source. For a followed source only its own responses
-   * count, since a pending announcement suspends the requests to it.
-   */
-  onClaim(source: string, progress: Progress, nowMs: number): void {
-    if (!this.#followed.includes(source) && !this.#inFlight.has(source))
-      this.#announce(source, progress, this.#time.read(nowMs));
   }
 
   /** Readers that follow only one another, as after an outage of the writers, leave that cycle this way. */
@@ -179,7 +171,8 @@ export class PlumtreeBroadcast implements Broadcast {
       ([source, { dueMs }]) =>
         dueMs <= monotonicMs && !this.#inFlight.has(source) && !isBusy(source),
     );
-    return overdue.map(([source]) => {
+    const free = this.#followedMax - (this.#inFlight.size - this.#longPolls);
+    return overdue.slice(0, free).map(([source]) => {
       this.#announcements.delete(source);
       return this.#startRequest({ source, mode: "now" }, monotonicMs);
     });

@@ -10,7 +10,7 @@ export interface RefusedBlock {
 }
 
 /** Missing parents requested at a time on behalf of one author. */
-const missingMax = 4 * limits.fetchRefsMax;
+const missingMax = (): number => 4 * limits.fetchRefsMax;
 
 /**
  * Holds suspended blocks: those whose parents are still missing (`dag.md` §5). Every block is charged to the peers that
@@ -301,7 +301,7 @@ export class SuspendedBlocks {
     const lists = [...this.#missingByCause(), ...this.inventories.lists()];
     for (const list of lists) list.sort((a, b) => a.round - b.round);
     const refs = new Map<string, Ref>();
-    for (let i = 0; i < missingMax; i++)
+    for (let i = 0; i < missingMax(); i++)
       for (const list of lists) {
         const ref = list[i];
         if (ref !== undefined) refs.set(refKey(ref), ref);

@@ -43,9 +43,8 @@ assert(
 
 /** The encoded {@link MirrorState} is one long value. A snapshot ends with it, in slices. */
 const sliceKey = (index: number): string => `${stateKeys.mirror}/${padded(index)}`;
-const sliceBytes = limits.snapshotPieceBytes;
 assert(
-  sliceBytes + limits.snapshotPieceBytes + 1024 < limits.snapshotPieceBytesMax,
+  2 * limits.snapshotPieceBytes + 1024 < limits.snapshotPieceBytesMax,
   "a slice fits into every piece as its last entry",
 );
 
@@ -56,6 +55,7 @@ export interface StoredEntries {
 
 /** The last entries of a snapshot: the slices of an encoded {@link MirrorState}. */
 export function* stateSlices(state: Uint8Array): Generator<SnapshotEntry> {
+  const sliceBytes = limits.snapshotPieceBytes;
   for (let i = 0; i * sliceBytes < state.length; i++)
     yield [sliceKey(i), state.subarray(i * sliceBytes, (i + 1) * sliceBytes)];
 }

@@ -98,11 +98,6 @@ export class FollowerHost {
     return this.#until !== undefined && (this.#certified?.due.size ?? 0) >= this.#until.size;
   }
 
-  /** Whether further batches are known to exist: those up to `until`. */
-  get isBehind(): boolean {
-    return this.#until !== undefined && this.#last.index < this.#until.commit.index;
-  }
-
   /** The last accepted batch: the next range starts after it. */
   get lastCommit(): BatchPoint {
     return this.#last;

@@ -86,6 +86,8 @@ export type Outcome =
   | { readonly kind: "checkpoint" }
   /** It had only batches that have meanwhile come from elsewhere. */
   | { readonly kind: "overtaken" }
+  /** It was not read, because the host has left the position from which it asked. */
+  | { readonly kind: "discarded" }
   | { readonly kind: "empty" }
   | { readonly kind: "offer"; readonly snapshot: OfferedSnapshot }
   /** The list of a snapshot's pieces is stored. `missing` are those that are not. */
@@ -105,8 +107,6 @@ export type SyncInput =
   | { readonly type: "tick" }
   /** Somebody claims that the host is behind. That can only start a visit earlier. */
   | { readonly type: "hint" }
-  /** A neighbour claims to have this progress. */
-  | { readonly type: "claim"; readonly source: string; readonly progress: Progress }
   /** The first bytes of a response have arrived. */
   | { readonly type: "arriving"; readonly id: number }
   | { readonly type: "piece-stored"; readonly digest: Digest }

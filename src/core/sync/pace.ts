@@ -1,4 +1,5 @@
 import { BoundedMap, limits } from "../base/index.ts";
+import type { SyncSources } from "./contract.ts";
 
 /** Size of the first response of a download, bytes. Until the line is measured, every slot may receive a copy. */
 const firstBytes = 128 * 1024;
@@ -28,13 +29,10 @@ export interface Measurement {
   readonly visitMs: number;
 }
 
-/** Whose measurements may lengthen the hedge delay: `count` of these `sources` must have one, so that one is honest. */
-export interface Witnesses {
-  readonly sources: readonly string[];
-  readonly count: number;
-}
-
-/** Derives the pace for one kind of item from the last response of each source. The best source sets it. */
+/**
+ * Derives the pace for one kind of item from the last response of each source. The best source sets it. The hedge delay
+ * grows only once f+1 writers or configured sources have delivered, so it never exceeds what an honest one needs.
+ */
 export class Pacer {
   readonly #measured = new BoundedMap<
     string,
@@ -50,7 +48,7 @@ export class Pacer {
     this.#measured.delete(source);
   }
 
-  paceAt(nowMs: number, witnesses: Witnesses): Pace {
+  paceAt(nowMs: number, { committee, configured, faults }: SyncSources): Pace {
     const known = [...this.#measured.values()].filter(({ atMs }) => nowMs < atMs + validMs.size);
     const bytesMax = Math.min(
       limits.syncBytesMax,
@@ -60,8 +58,9 @@ export class Pacer {
       ({ atMs, visitMs }) => nowMs < atMs + validMs.hedge + Math.min(hedgeMs.most, 2 * visitMs),
     );
     if (recent.length === 0) return { bytesMax, hedgeMs: hedgeMs.least, isDownloading: false };
-    const isWitnessed =
-      recent.filter(({ source }) => witnesses.sources.includes(source)).length >= witnesses.count;
+    const witnesses = new Set([...committee, ...configured]);
+    const needed = Math.max(1, Math.min(faults.f + 1, witnesses.size));
+    const isWitnessed = recent.filter(({ source }) => witnesses.has(source)).length >= needed;
     const expectedMs = Math.min(
       ...recent.map((one) => one.visitMs * (isFull(one) ? Math.max(1, bytesMax / one.bytes) : 1)),
     );

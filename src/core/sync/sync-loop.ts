@@ -52,7 +52,7 @@ export class SyncLoop {
   readonly #open = new Map<number, OpenRequest>();
   /** Stranger → its deadline, if it has exceeded one since the last useful response of any source. */
   readonly #deadlines = new BoundedMap<string, number>(deadlineMs.strangersMax, "least-recent");
-  /** The sources that this host has polled lately, except those without a free follower slot. */
+  /** The writers and configured sources that this host has polled lately, except those without a free follower slot. */
   readonly #polled = new BoundedSet<string>(limits.committeeWritersMax, "least-recent");
   readonly #hints = new Hints();
   /** The classes in the order in which they get the next visit. */
@@ -110,10 +110,6 @@ export class SyncLoop {
         return;
       case "hint":
         return this.#hints.add();
-      case "claim":
-        now.broadcast?.onClaim(input.source, input.progress, now.nowMs);
-        if (input.progress.epoch > now.position.progress.epoch) this.#hints.add();
-        return;
       case "arriving": {
         const request = this.#open.get(input.id);
         if (request !== undefined) request.arrivingMs ??= now.nowMs;
@@ -163,15 +159,8 @@ export class SyncLoop {
     return !now.position.isWriter && this.#standingOf(now) === "current";
   }
 
-  /** A host that is behind soon measures an honest source. For any other, those may have nothing to send. */
-  #paceOf(now: Now, kind: SyncItem["kind"] = "batches"): Pace {
-    const { committee, configured, faults } = now.sources;
-    const sources = [...configured, ...committee];
-    const count = this.#standingOf(now) === "behind" ? 0 : Math.min(faults.f + 1, sources.length);
-    return this.#pacers[downloadOf(kind)].paceAt(now.nowMs, {
-      sources,
-      count: kind === "history" ? 0 : count,
-    });
+  #paceOf({ sources, nowMs }: Now, kind: SyncItem["kind"] = "batches"): Pace {
+    return this.#pacers[downloadOf(kind)].paceAt(nowMs, sources);
   }
 
   #hurryAll(now: Now): void {
@@ -377,8 +366,8 @@ export class SyncLoop {
   #cancelOverdue(now: Now): number {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const request of [...this.#open.values()]) {
-      const { source, owner, sentMs, allowedMs } = request;
-      if (classOf(source, now.sources) !== "strangers") continue;
+      const { source, item, owner, sentMs, allowedMs } = request;
+      if (item.kind === "install" || classOf(source, now.sources) !== "strangers") continue;
       const endMs = allowedMs + ("visit" in owner ? owner.visit.startedMs : sentMs + longPollMs);
       if (now.nowMs < endMs) nextMs = Math.min(nextMs, endMs);
       else {
@@ -412,7 +401,7 @@ export class SyncLoop {
     const result = pollResult(outcome, now);
     owner.broadcast.onResult({ source, mode: item.mode }, result, now.nowMs);
     if (result === "full") this.#polled.delete(source);
-    else this.#polled.add(source);
+    else if (classOf(source, now.sources) !== "strangers") this.#polled.add(source);
     if (outcome.kind === "refused" && result !== "full") this.#hints.add();
     if (outcome.kind === "new" && this.#paceOf(now).isDownloading) this.#hurryAll(now);
   }

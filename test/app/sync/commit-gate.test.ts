@@ -31,19 +31,21 @@ async function gateOf(role: "writer" | "follower", { isStalled = false } = {}) {
           pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
           seed: 1,
         });
+  const inputs: unknown[] = [];
   const gate: CommitGate = new CommitGate({
     network,
     newest: network,
     heads: { newest: undefined, leaseS: 0 },
     machine,
     push: (input) => {
+      inputs.push(input);
       for (const effect of isStalled ? [] : machine.step(input, world.nowMs).effects)
         if (effect.type === "commits-processed") gate.onProcessed(effect);
     },
   });
   const take = async (wire: Uint8Array, asked = gate.position): Promise<string> =>
     kindOf(await gate.take("source", wire, asked));
-  return { gate, take, network, first: await batchesAfter(0, 1), batchesAfter };
+  return { gate, inputs, take, network, first: await batchesAfter(0, 1), batchesAfter };
 }
 
 for (const role of ["writer", "follower"] as const)
@@ -81,7 +83,7 @@ for (const role of ["writer", "follower"] as const)
     test("a response to a request from another epoch blames nobody", async () => {
       const { gate, take, first } = await gateOf(role);
       const result = await take(first, { ...gate.position, epoch: 1 });
-      assert.deepEqual([result, gate.position.after], ["overtaken", 0]);
+      assert.deepEqual([result, gate.position.after], ["discarded", 0]);
     });
   });
 
@@ -90,5 +92,18 @@ test("a gate that stops releases the responses that wait for the host's loop", a
   const waiting = take(first);
   await new Promise(setImmediate);
   gate.stop();
-  assert.deepEqual([await waiting, await take(first)], ["overtaken", "overtaken"]);
+  assert.deepEqual([await waiting, await take(first)], ["discarded", "discarded"]);
+});
+
+function bytesIn(value: unknown): Uint8Array[] {
+  if (value instanceof Uint8Array) return [value];
+  return typeof value === "object" && value !== null ? Object.values(value).flatMap(bytesIn) : [];
+}
+
+test("nothing that passes the gate keeps the memory of its response, which a source can pad", async () => {
+  const { inputs, take, first } = await gateOf("follower");
+  const wire = Buffer.from(new Uint8Array(first).buffer);
+  assert.equal(await take(wire), "new");
+  const parts = bytesIn(inputs);
+  assert.ok(parts.length > 0 && parts.every(({ buffer }) => buffer !== wire.buffer));
 });

@@ -321,17 +321,6 @@ describe("the sources that a reader follows", () => {
     assert.notEqual(mute.source, following.followed[0]);
   });
 
-  test("claims of strangers about followed sources are ignored", () => {
-    const { following, asks } = begun();
-    const [eager, lazy] = asks as [SourceRequest, SourceRequest];
-    for (const { source } of asks) following.onClaim(source, at(1_000_000), nowS * 1000);
-    following.onProgress(at(1));
-    following.onResult(eager, "delivered", nowS * 1000 + 400);
-    following.onClaim(eager.source, at(1_000_000), nowS * 1000 + 400);
-    assert.deepEqual(following.due(nowS * 1000 + 800), [{ source: eager.source, mode: "eager" }]);
-    assert.notEqual(lazy.source, eager.source);
-  });
-
   test("a source whose announcement proved false is not asked again at once", () => {
     const { following, asks } = begun();
     const [, lazy] = asks as [SourceRequest, SourceRequest];

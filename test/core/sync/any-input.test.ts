@@ -18,7 +18,7 @@ const claimed = progress.map((some) => ({ ...noProgress, ...some }));
 
 const outcome: fc.Arbitrary<Outcome> = fc.oneof(
   fc
-    .constantFrom("checkpoint", "overtaken", "empty", "invalid", "silent")
+    .constantFrom("checkpoint", "overtaken", "discarded", "empty", "invalid", "silent")
     .map((kind) => ({ kind })),
   fc.nat(10_000_000).map((bytes) => ({ kind: "new", bytes }) as const),
   fc.constantFrom("NO_PLACE", "HISTORY_GONE").map((code) => ({ kind: "refused", code }) as const),
@@ -55,7 +55,6 @@ const commands = fc.array(
     command("arriving", fc.constant(undefined)),
     command("stored", fc.constantFrom(...pieces)),
     command("input", fc.constantFrom("hint", "enter")),
-    command("claim", claimed),
     command("wait", fc.constantFrom(1, 300, 1000, 4000, 40_000, 160_000), 3),
     command("move", position),
     command("advance", progress),
@@ -71,8 +70,6 @@ function apply(host: LoopHost, { kind, pick, value }: Command): void {
   if (kind === "move") return host.move(value);
   if (kind === "advance") return host.advance(value);
   if (kind === "stored") return host.step({ type: "piece-stored", digest: value.digest });
-  if (kind === "claim")
-    return host.step({ type: "claim", source: `n${pick % 9}`, progress: value });
   if (kind === "neighbours") return void Object.assign(host.sources, { neighbours: value });
   const request = [...host.open.values()][pick % host.open.size];
   if (request === undefined) return;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Prng } from "../../../src/core/base/index.ts";
-import { noProgress, PlumtreeBroadcast } from "../../../src/core/broadcast/index.ts";
+import { PlumtreeBroadcast } from "../../../src/core/broadcast/index.ts";
 import {
   empty,
   LoopHost,
@@ -155,29 +155,25 @@ describe("the slot of former writers and neighbours", () => {
   });
 });
 
-describe("hints and claims", () => {
-  const claim = { type: "claim", source: "liar", progress: { ...noProgress, epoch: 9 } } as const;
+describe("hints", () => {
+  test("a hint ends the pause for f+1 visits, but does not choose their sources", () => {
+    const [hinted, other] = [new LoopHost(), new LoopHost()];
+    for (const host of [hinted, other]) host.run(500);
+    hinted.step({ type: "hint" });
+    for (const host of [hinted, other]) host.run(500);
+    assert.deepEqual([hinted.sent("hops").length, other.sent("hops").length], [3, 1]);
+    assert.deepEqual(sourcesOf(hinted.requests), hinted.sources.committee);
+  });
 
-  for (const input of [{ type: "hint" }, claim] as const) {
-    test(`a ${input.type} ends the pause for f+1 visits, but does not choose their sources`, () => {
-      const [hinted, other] = [new LoopHost(), new LoopHost()];
-      for (const host of [hinted, other]) host.run(500);
-      hinted.step(input);
-      for (const host of [hinted, other]) host.run(500);
-      assert.deepEqual([hinted.sent("hops").length, other.sent("hops").length], [3, 1]);
-      assert.deepEqual(sourcesOf(hinted.requests), hinted.sources.committee);
-    });
-
-    test(`a flood of false ${input.type}s neither delays visits nor multiplies them`, () => {
-      const [flooded, other] = [new LoopHost(), new LoopHost()];
-      for (let i = 0; i < 6000; i++) {
-        flooded.step(input);
-        for (const host of [flooded, other]) host.run(100);
-      }
-      const extra = flooded.sent("hops").length - other.sent("hops").length;
-      assert.ok(extra >= 0 && extra <= 40, `${extra} more visits`);
-    });
-  }
+  test("a flood of false hints neither delays visits nor multiplies them", () => {
+    const [flooded, other] = [new LoopHost(), new LoopHost()];
+    for (let i = 0; i < 6000; i++) {
+      flooded.step({ type: "hint" });
+      for (const host of [flooded, other]) host.run(100);
+    }
+    const extra = flooded.sent("hops").length - other.sent("hops").length;
+    assert.ok(extra >= 0 && extra <= 40, `${extra} more visits`);
+  });
 
   test("a host that has advanced follows hints at once again", () => {
     const host = new LoopHost();

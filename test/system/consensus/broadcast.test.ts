@@ -27,10 +27,6 @@ class OneSource implements Broadcast {
     // It asks its source in any case.
   }
 
-  onClaim(): void {
-    // It follows no other source.
-  }
-
   due(): readonly SourceRequest[] {
     const [source = ""] = this.followed;
     const asks = this.#isAsked ? [] : [{ source, mode: "eager" } as const];

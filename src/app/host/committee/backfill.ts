@@ -9,8 +9,8 @@ import { backfillChangeLists, type ContentManager } from "../retention/index.ts"
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
-/** Interval at which the backfill checks whether the newest content has arrived, milliseconds. */
-const pollEveryMs = 2000;
+/** Interval at which the backfill checks whether what it waits for has arrived, milliseconds. */
+const pollEveryMs = 500;
 /** Backoff between requests for directories that only an unresponsive source may still have. */
 const retryMs = { firstMs: 1000, maxMs: 3_600_000 };
 
@@ -65,41 +65,45 @@ export class Backfill implements Service {
   async #run(): Promise<void> {
     const { archive, config, content, tasks, store } = this.#deps;
     const stored = store.state.get(stateKeys.firstHeight);
-    const lacksHistory = stored !== undefined || store.past.until !== undefined;
+    if (stored !== undefined || store.past.until !== undefined) store.past.lacksContent = true;
     const directoriesFrom = config.retain.heights === "all" ? archive.directoriesFrom : 0;
-    if (!lacksHistory && directoriesFrom === 0) return;
+    if (!store.past.lacksContent && directoriesFrom === 0) return;
     const height = stored === undefined ? directoriesFrom : readBigEndian(stored);
-    let wasIncomplete = false;
-    const fetchPast = (): Promise<unknown> =>
-      tasks.run("fetch the past", async () => {
-        // The newest content comes first. Later heights arrive through normal replication.
-        while (content.height < height && !this.#isStopped) await this.#pause(pollEveryMs);
-        if (lacksHistory && !this.#isStopped) await this.#fetchHistory();
-        wasIncomplete = store.past.until !== undefined;
-        await this.#fetchRetained(height);
-      });
-    await fetchPast();
-    if (!wasIncomplete) return;
-    // A source that returns with the old batches may also have the change lists and files that no other had.
-    while (store.past.until !== undefined && !this.#isStopped) await this.#pause(pollEveryMs);
-    if (!this.#isStopped) await fetchPast();
+    // The newest content comes first. Later heights arrive through normal replication.
+    await this.#until(() => content.height >= height);
+    while (!this.#isStopped) {
+      await tasks.run("fetch the past", () => this.#fetchPast(height));
+      if (!store.past.lacksContent) return;
+      // A source that returns with the old batches may also have the change lists and files that no other had.
+      await this.#pause(pollEveryMs);
+      await this.#until(() => store.past.until === undefined);
+    }
   }
 
-  async #fetchHistory(): Promise<void> {
+  async #until(holds: () => boolean): Promise<void> {
+    while (!holds() && !this.#isStopped) await this.#pause(pollEveryMs);
+  }
+
+  async #fetchPast(height: number): Promise<void> {
     const { archive, config, fetcher, network, store, takedowns } = this.#deps;
-    if (config.retain.history !== "all") return store.past.markComplete();
-    this.wantsHistory = true;
-    while (store.past.isBackfilling && !this.#isStopped) await this.#pause(pollEveryMs / 8);
+    const { past, blobs } = store;
+    this.wantsHistory = past.lacksContent && config.retain.history === "all";
+    if (!this.wantsHistory) past.markComplete();
+    await this.#until(() => !past.isBackfilling);
+    const isFinal = past.until === undefined;
     // The transparency log had this size when the current epoch began.
-    const options = { archive, fetcher, takedowns, blobs: store.blobs };
-    if (!this.#isStopped) await backfillChangeLists(options, network.parent?.at.size ?? 0);
+    const size = network.parent?.at.size ?? 0;
+    if (this.wantsHistory && !this.#isStopped)
+      await backfillChangeLists({ archive, fetcher, takedowns, blobs }, size);
+    await this.#fetchRetained(height, () => !isFinal && past.until === undefined);
+    if (isFinal && !this.#isStopped && !fetcher.isStopped) past.lacksContent = false;
   }
 
-  /** Tries again for as long as a source that may have more does not respond. */
-  async #fetchRetained(height: number): Promise<void> {
+  /** Tries again for as long as a source that may have more does not respond, unless a new pass is due. */
+  async #fetchRetained(height: number, isOutdated: () => boolean): Promise<void> {
     const { content, fetcher, store, isWriter, log } = this.#deps;
     const backoff = new Backoff(retryMs);
-    while (!this.#isStopped) {
+    while (!this.#isStopped && !isOutdated()) {
       const startedMs = performance.now();
       const { directories } = await content.fetchRetained(this.#stop.signal);
       if (this.#isStopped || fetcher.isStopped) return;

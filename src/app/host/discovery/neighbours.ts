@@ -43,7 +43,7 @@ export interface GossipEpoch {
    */
   holds(): Pick<MirrorRecord, "height" | "from" | "trees">;
   /** Called when the host at `url`, which this one may follow, reports its progress. */
-  heard(url: string, progress: Progress): void;
+  heard(progress: Progress): void;
 }
 
 const isBaseUrl = (url: string): boolean => /^https?:\/\/[^\s/@]+$/.test(url) && URL.canParse(url);
@@ -110,7 +110,7 @@ export class Neighbours {
       isBootstrapPeer: () => this.#member !== undefined,
       ownRecord: () => this.#ownRecord(),
       progress: () => this.#epoch.progress(),
-      onClaim: (url, progress) => this.#epoch.heard(url, progress),
+      onClaim: (_, progress) => this.#epoch.heard(progress),
       mayContact: (url) => this.#mayContact(url),
       roll: this.roll,
     });

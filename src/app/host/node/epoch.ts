@@ -1,4 +1,5 @@
 import { type Author, type PublicKey, unsupportedProtocol } from "../../../core/base/index.ts";
+import { isAhead } from "../../../core/broadcast/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { HostRecovery } from "../../../core/replica/index.ts";
 import { Supervisor } from "../../shared/async/index.ts";
@@ -169,10 +170,11 @@ export async function openEpoch(
       from: content.retainer.firstRetained,
       trees: content.retainer.mirroredTrees.served.patterns,
     }),
-    heard: (url, progress) => {
-      // `[sync] from` does not restrict a writer, but even a writer's long polls go only there.
-      if (config.sync.from.length === 0) host.catchUp.onClaim(url, progress);
-      else if (config.role === "writer" && progress.epoch > network.epoch) host.catchUp.hint();
+    heard: (progress) => {
+      const isLater = reader
+        ? isAhead(progress, reader.commits.progress)
+        : progress.epoch > network.epoch;
+      if (isLater) host.catchUp.hint();
     },
   });
   return assembleEpoch({ host, storage, ...context }, { services, lastKnown });

@@ -43,6 +43,8 @@ export const logKeys = {
   restoring: "meta/restoring",
   /** The last batch before a gap. Some batches between it and the snapshot with which this host began are missing. */
   past: "meta/past",
+  /** Set until the content of those batches was requested, after the last of them had arrived. */
+  pastContent: "meta/past-content",
   /** Like `logEnd`, for the log of the batches before that snapshot. */
   pastEnd: "meta/past-end",
   /** The last batch up to which this state is known to contain every upgrade. Releases before 0.3.0 do not advance it. */

@@ -6,7 +6,7 @@ import {
   Prng,
   type Result,
 } from "../../../core/base/index.ts";
-import { isAhead, type Progress } from "../../../core/broadcast/index.ts";
+import { isAhead } from "../../../core/broadcast/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   type Outcome,
@@ -108,11 +108,6 @@ export class CatchUp {
   /** Notes a sign that this host is behind, which need not be verified. */
   hint(): void {
     if (this.#current !== undefined) this.#push({ type: "hint" });
-  }
-
-  /** Notes the progress that a neighbour claims. */
-  onClaim(source: string, progress: Progress): void {
-    if (this.#current !== undefined) this.#push({ type: "claim", source, progress });
   }
 
   #push(input: SyncInput): void {
@@ -236,7 +231,8 @@ export class CatchUp {
   #onResponse({ source, item }: SyncRequest, result: Result<Outcome>): Outcome {
     if (!result.ok) return this.#onInvalid(source, result.error);
     const outcome = result.value;
-    if (!["batches", "poll", "pieces"].includes(item.kind)) return outcome;
+    if (outcome.kind === "discarded" || !["batches", "poll", "pieces"].includes(item.kind))
+      return outcome;
     const own = this.#current?.epoch.role.commits.progress;
     if (outcome.kind === "announced" && (own === undefined || isAhead(outcome.progress, own)))
       return outcome;

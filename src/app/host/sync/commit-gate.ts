@@ -91,14 +91,14 @@ export class CommitGate {
     const { network } = this.#deps;
     const before = this.progress;
     if (!isSameGroupEpoch(asked, network) || asked.after > before.commit)
-      return ok({ kind: "overtaken" });
+      return ok({ kind: "discarded" });
     const response = read(wire, followResponseShape(network.consensus), "response");
     if (!response.ok) return response;
     const { range, note } = response.value;
     const isEmpty = network.consensus.isEmptyRange(range);
     if (isEmpty && note === null) return ok({ kind: "empty" });
     const processed = await this.#process({ source, range, note: note ?? undefined });
-    if (processed === undefined) return ok({ kind: "overtaken" });
+    if (processed === undefined) return ok({ kind: "discarded" });
     const isOvertaken = !isEmpty && this.progress.commit > asked.after;
     return this.#outcomeOf(processed, { before, isOvertaken, bytes: wire.length });
   }

@@ -376,6 +376,8 @@ export class Reader implements Role, SyncRole, Service {
   #onInvalidResponse(source: string, fault: Fault): void {
     countInvalid(this.#storage.metrics, source, fault);
     this.#opinions.record(source, "suspected", `its response does not verify: ${fault.detail}`);
+    // Anybody can become a neighbour, and the operator can do nothing about one.
+    if (!this.#sources.includes(source)) return;
     this.#problem = {
       code: "source-invalid",
       evidence: `${source} sent a response that does not verify: ${fault.detail}`,

@@ -6,7 +6,7 @@ import { isBefore } from "./positions.ts";
 import { encodeRoundEntry, findStoredPositions } from "./record-index.ts";
 
 /** Rounds below the horizon that stay in memory, since peers that are one batch behind request their records. */
-const servedRounds = limits.gcRounds;
+const servedRounds = (): number => limits.gcRounds;
 
 interface NamedPosition {
   readonly name: RecordName;
@@ -106,7 +106,7 @@ export class LogIndex {
     const entries = this.#entries;
     this.#entries = [];
     for (const [round, records] of this.#rounds) {
-      if (round > options.horizon - servedRounds) continue;
+      if (round > options.horizon - servedRounds()) continue;
       if (options.isServing) entries.push(encodeRoundEntry(this.#scope, round, records.values()));
       this.#rounds.delete(round);
     }

@@ -59,6 +59,15 @@ export class PastBatches {
     return this.until !== undefined && !this.isBackfillPaused;
   }
 
+  /** Whether the change lists and files that belong to these batches have yet to be requested. */
+  get lacksContent(): boolean {
+    return this.#state.get(logKeys.pastContent) !== undefined;
+  }
+
+  set lacksContent(lacks: boolean) {
+    this.#state.write([[logKeys.pastContent, lacks ? Uint8Array.of(1) : undefined]]);
+  }
+
   /** Records that no batch is missing, or that the missing ones are not wanted any more. */
   markComplete(): void {
     this.#state.write([[logKeys.past, undefined]]);
