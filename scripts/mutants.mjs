@@ -1,6 +1,6 @@
 // Mutation testing: plants bugs one by one in a copy of the build, and prints what detects each: the tests
 // near it, then simulated seeds, then all unit tests.
-// npm run test:mutants [-- --only TEXT[,TEXT…]] [--from K] [--seeds N] [--by seeds|near|walk] [--list]
+// npm run test:mutants [-- --only TEXT[,TEXT…]] [--from K] [--seed FIRST] [--seeds N] [--by seeds|near|walk] [--list]
 // --from starts with the K-th bug. --by tries only seeds, the tests near a bug or random walks.
 // --list only checks that every bug can be planted.
 import { execFileSync, spawnSync } from "node:child_process";
@@ -26,6 +26,7 @@ import { temporaryDirectory } from "./temporary.mjs";
 const { values } = parseArgs({
   options: {
     only: { type: "string" },
+    seed: { type: "string", default: "5000" },
     seeds: { type: "string", default: "40" },
     from: { type: "string", default: "1" },
     list: { type: "boolean", default: false },
@@ -34,7 +35,7 @@ const { values } = parseArgs({
 });
 if (!["all", "seeds", "near", "walk"].includes(values.by))
   throw new Error("--by takes seeds, near or walk");
-for (const name of ["seeds", "from"])
+for (const name of ["seed", "seeds", "from"])
   if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} takes a positive integer`);
 const wanted = values.only?.split(",");
 for (const text of wanted ?? [])
@@ -54,7 +55,7 @@ const root = fileURLToPath(new URL("..", import.meta.url));
 const seedRunner = `
   import { campaign } from "./dist/sim/index.js";
   const kinds = JSON.parse(process.argv[2]);
-  const jobs = Array.from({ length: ${Number(values.seeds)} }, (_, i) => ({ seed: 5000 + i, options: kinds[i % kinds.length] }));
+  const jobs = Array.from({ length: ${Number(values.seeds)} }, (_, i) => ({ seed: ${Number(values.seed)} + i, options: kinds[i % kinds.length] }));
   await campaign({ jobs: jobs.values(), onSeed: ({ seed, failure }) => failure === undefined || console.log(\`seed \${seed}: \${failure}\`) });
   process.exit();
 `;
@@ -112,9 +113,9 @@ function worldsOf(file) {
   return [{}];
 }
 
-const seedsFor = (file) => ({
+const seedsFor = (worlds) => ({
   name: "the simulation",
-  args: ["seeds.mjs", JSON.stringify(worldsOf(file))],
+  args: ["seeds.mjs", JSON.stringify(worlds)],
   failureIn: (line) => (line.startsWith("seed ") ? line : undefined),
 });
 
@@ -197,8 +198,8 @@ function testsNear(file) {
 }
 
 /** Lists the checks that may detect a bug, the cheapest first. */
-function checksFor({ file, test, title, story }) {
-  if (values.by === "seeds") return [seedsFor(file)];
+function checksFor({ file, test, title, story, worlds = worldsOf(file) }) {
+  if (values.by === "seeds") return [seedsFor(worlds)];
   if (values.by === "walk" || story !== undefined) return walksFor(story);
   if (test !== undefined) {
     if (!existsSync(join(work, `test/${test}.test.ts`)))
@@ -210,14 +211,14 @@ function checksFor({ file, test, title, story }) {
   if (values.by === "near") return checks;
   const units = ["core", "io", "app", "cli", "page"].flatMap(testsIn);
   const others = units.filter((path) => !near.includes(path)).map((path) => testFile(path));
-  return [...checks, seedsFor(file), ...others];
+  return [...checks, seedsFor(worlds), ...others];
 }
 
-/** Returns the edits that disable other checks which would mask a bug. `also` has three strings for each. */
-function companionsOf({ also = [] }) {
+/** Reads a list that has three strings for each edit. */
+function editsOf(list = []) {
   const edits = [];
-  for (let i = 0; i < also.length; i += 3)
-    edits.push({ file: also[i], find: also[i + 1], put: also[i + 2] });
+  for (let i = 0; i < list.length; i += 3)
+    edits.push({ file: list[i], find: list[i + 1], put: list[i + 2] });
   return edits;
 }
 
@@ -233,9 +234,13 @@ async function failureWith(edits, check, { isBundled }) {
 
 /** Returns what detects a planted bug, if anything. */
 async function detect(mutant) {
-  const companions = companionsOf(mutant);
+  const companions = editsOf(mutant.also);
   for (const check of checksFor(mutant)) {
-    const failure = await failureWith([mutant, ...companions], check, mutant);
+    const failure = await failureWith(
+      [mutant, ...editsOf(mutant.and), ...companions],
+      check,
+      mutant,
+    );
     if (failure === undefined) continue;
     // The failure must come from the bug itself.
     if (companions.length > 0 && (await failureWith(companions, check, mutant))) continue;
@@ -247,7 +252,10 @@ async function detect(mutant) {
 
 if (values.list) {
   for (const mutant of chosen) {
-    for (const undo of [mutant, ...companionsOf(mutant)].map(plant).reverse()) undo();
+    for (const undo of [mutant, ...editsOf(mutant.and), ...editsOf(mutant.also)]
+      .map(plant)
+      .reverse())
+      undo();
     checksFor(mutant);
     // Lets a signal handler run.
     await setImmediate();

@@ -129,17 +129,17 @@ class Tally {
 }
 
 function optionsForSeed(seed: number): PlanOptions {
-  if (seed % 3 === 0) return { epochs: true };
+  const stress = seed % 7 < 4 ? {} : ({ stress: true } as const);
+  if (seed % 3 === 0) return { epochs: true, ...stress };
   // Register worlds are cheap: many of them cost as much as one of the others.
   if (seed % 5 === 0) return { registers: true };
-  const stress = seed % 7 < 4 ? {} : ({ stress: true } as const);
   if (seed % 3 === 1) return stress;
   return { consensus: seed % 2 === 0 ? "pbft" : "collector", ...stress };
 }
 
 /**
  * Yields the seeds from `first` on. A third simulate epoch changes, and some simulate registers. The others have one
- * committee, which in half of them uses an algorithm with a primary, and three in seven of them are under stress.
+ * committee, which in half of them uses an algorithm with a primary. Three in seven worlds with writers are under stress.
  */
 export function* seedsFrom(first: number, count = Number.POSITIVE_INFINITY): Generator<Job> {
   for (let seed = first; seed < first + count; seed++)

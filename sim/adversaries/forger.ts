@@ -7,16 +7,33 @@ import { type Adversary, randomDigest } from "./adversary.ts";
 import { compliantScript, ScriptedWriter } from "./scripted-writer.ts";
 
 /** What the forgers of one world sign at most. It only limits the cost of a seed. */
-const budget = { bytes: 64 * 2 ** 20, blocks: 6000 };
+const budget = { bytes: 128 * 2 ** 20, blocks: 6000 };
 
-const payloadKinds = ["empty", "bulk", "bulk", "costly"] as const;
+const payloadKinds = ["empty", "bulk", "bulk", "costly", "costly"] as const;
 /** What a forged block has as the parent by a member of the coalition. */
 const parentKinds = ["twin", "twin", "twin", "none", "earlier", "invented"] as const;
 /** Hosts refuse a pushed block that builds on a twin by its own author, so that is rare. */
 const ownKinds = ["none", "none", "none", "twin", "earlier", "invented"] as const;
 type ParentKind = (typeof parentKinds)[number];
 
-/** The Byzantine writers that share their keys and their blocks. Each seed draws how they combine them. */
+/** How forged blocks are combined. */
+interface Style {
+  readonly depth: number;
+  /** The kind of parent that they prefer, and how often they use it. */
+  readonly habit: { readonly kind: ParentKind; readonly chance: number };
+  /** What a pushed block has as the parent by its own author. */
+  readonly ownKind: ParentKind;
+  /** Whether blocks with forged parents have payload too. Those wait in a quota of their recipient. */
+  readonly fillsAll: boolean;
+}
+
+/** Time after which the forgers look at what their victim has kept of an attempt, milliseconds. */
+const reviewMs = 1500;
+
+/**
+ * The Byzantine writers that share their keys and their blocks. They try random styles, see how much of each attempt
+ * their victim keeps, and mostly repeat the style that has cost it most.
+ */
 class Coalition {
   readonly members = new Map<Author, ScriptedWriter>();
   /** Whether they also make a block in every round, as honest writers do. */
@@ -24,15 +41,15 @@ class Coalition {
   readonly #world: WorldContext;
   readonly #random: Prng;
   readonly #payloadKind: (typeof payloadKinds)[number];
-  readonly #depthMax: number;
-  /** The kind of parent that they prefer, and how often they use it. */
-  readonly #habit: { readonly kind: ParentKind; readonly chance: number };
+  #style: Style;
+  #best: { readonly style: Style; readonly keptBytes: number } | undefined;
+  /** The blocks of the current attempt. */
+  #forged: Block[] = [];
   readonly #everyMs: number;
   /** `author/round` → the last block that was forged for it. */
   readonly #earlier = new Map<string, Ref>();
-  readonly #pushed = new Set<string>();
-  /** Whether blocks with forged parents have payload too. Those wait in a quota of their recipient. */
-  readonly #fillsAll: boolean;
+  /** Member → the highest round in which it has pushed a forged block. */
+  readonly #pushed = new Map<Author, number>();
   readonly #used = { bytes: 0, blocks: 0 };
   #segments: readonly Segment[] | undefined;
 
@@ -41,14 +58,18 @@ class Coalition {
     this.#random = new Prng(world.random.next());
     this.takesPart = this.#random.chance(0.3);
     this.#payloadKind = this.#pick(payloadKinds);
-    this.#depthMax = this.#pick([0, 4, 5, 6]);
-    this.#habit = {
-      kind: this.#random.chance(0.5) ? "twin" : this.#pick(parentKinds),
-      chance: this.#pick([0.7, 1, 1, 1]),
-    };
-    this.#fillsAll = this.#random.chance(0.2);
-    this.#everyMs = this.#pick([50, 50, 100, 2000]);
+    this.#style = this.#drawStyle();
+    this.#everyMs = this.#pick([100, 200, 400]);
     this.#repeat();
+  }
+
+  #drawStyle(): Style {
+    return {
+      depth: this.#random.below(7),
+      habit: { kind: this.#pick(parentKinds), chance: this.#pick([0.7, 1, 1]) },
+      ownKind: this.#pick(ownKinds),
+      fillsAll: this.#random.chance(0.2),
+    };
   }
 
   #pick<T>(items: readonly T[]): T {
@@ -70,21 +91,32 @@ class Coalition {
   /** Shows a forged block, near the round of a victim, to that victim and perhaps to others. */
   #strike(): void {
     const honest = this.#world.writers.filter(({ isHonest }) => isHonest);
-    const victims = this.#random.shuffled(honest).slice(0, this.#pick([1, 1, 2, honest.length]));
-    const [victimRound = 0] = this.#world.positionsOf(victims[0]?.id ?? "");
-    const round = victimRound + 1 - this.#random.below(limits.gcRounds + 2);
+    const [target, ...others] = honest;
+    const victims = honest.slice(0, 1 + this.#pick([0, 0, 1, others.length]));
+    const [victimRound = 0] = this.#world.positionsOf(target?.id ?? "");
     const [author, member] = this.#pick([...this.members]);
-    // A host refuses a second block that is pushed for one slot, so they seldom try.
-    if (this.#pushed.has(`${author}/${round}`) && this.#random.chance(0.98)) return;
-    const depth = Math.min(
-      round - 2,
-      this.#depthMax - this.#random.below(Math.min(2, this.#depthMax + 1)),
-    );
-    const block = this.#forge(author, { round, depth, ownKind: this.#pick(ownKinds) });
+    const pushed = this.#pushed.get(author) ?? 0;
+    // A host bans a writer whose pushes often go back to an earlier round, so they seldom do.
+    const round = this.#random.chance(0.03)
+      ? victimRound + 1 - this.#random.below(limits.gcRounds + 2)
+      : Math.max(pushed + 1, victimRound - Math.floor(limits.gcRounds / 2));
+    if (round > victimRound + 1) return;
+    this.#style = this.#best && this.#random.chance(0.6) ? this.#best.style : this.#drawStyle();
+    this.#forged = [];
+    const { depth, ownKind } = this.#style;
+    const block = this.#forge(author, { round, depth: Math.min(round - 2, depth), ownKind });
     if (block === undefined) return;
-    this.#pushed.add(`${author}/${round}`);
+    this.#pushed.set(author, Math.max(pushed, round));
     this.#world.countMisbehaviour("forger");
     for (const victim of victims) member.push(victim.author, block);
+    const [style, forged] = [this.#style, this.#forged];
+    this.#world.scheduler.after(reviewMs, () => {
+      const kept = forged.filter(({ ref }) =>
+        target?.machine?.recent({ ...ref, place: ref.round }),
+      );
+      const keptBytes = kept.reduce((sum, { wire }) => sum + wire.length, 0);
+      if (keptBytes > (this.#best?.keptBytes ?? 0)) this.#best = { style, keptBytes };
+    });
   }
 
   /** Signs a block whose parents by the coalition may be forged in turn, `depth` rounds deep. */
@@ -109,18 +141,20 @@ class Coalition {
       genesisRef(dagConfigOf(this.#world.network), author);
     const others = [...honest, ...partners].sort((a, b) => a.author - b.author);
     const extras = {
-      segments: depth === 0 || this.#fillsAll ? this.payload() : [],
+      segments: depth === 0 || this.#style.fillsAll ? this.payload() : [],
       laterMs: 2 * (this.#used.blocks++ % 4096),
     };
     const block = member.signBlock(round, [own, ...others], extras);
     if (block === undefined) return undefined;
+    this.#forged.push(block);
     this.#earlier.set(`${author}/${round}`, block.ref);
     for (const one of this.members.values()) one.offer(block);
     return block;
   }
 
   #drawKind(): ParentKind {
-    return this.#random.chance(this.#habit.chance) ? this.#habit.kind : this.#pick(parentKinds);
+    const { kind, chance } = this.#style.habit;
+    return this.#random.chance(chance) ? kind : this.#pick(parentKinds);
   }
 
   #parent(
@@ -177,6 +211,7 @@ export const forger: Adversary = {
       payload: () => coalition.payload(),
       onMisbehaviour: () => world.countMisbehaviour("forger"),
     });
+    scripted.respondsAlways = true;
     writer.scripted = scripted;
     coalition.members.set(writer.author, scripted);
   },

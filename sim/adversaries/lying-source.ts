@@ -1,3 +1,8 @@
+import {
+  commitsEndpoint,
+  snapshotOfferEndpoint,
+  snapshotPieceEndpoint,
+} from "../../src/app/shared/api/index.ts";
 import type { Prng } from "../../src/core/base/index.ts";
 import { encodeProgress } from "../../src/core/broadcast/index.ts";
 import type { HttpReply, HttpRequest, HttpServer } from "../kernel/http.ts";
@@ -60,12 +65,32 @@ const tactics: Readonly<Record<string, (occasion: Occasion) => Promise<HttpReply
     altered(truth(), (body) => ({ body: body.subarray(0, random.below(body.length + 1)) })),
 };
 
+/** Returns a function that chooses the tactic of a source that is honest, except on one route from some request on. */
+function oneRouteStaller(random: Prng): (victim: string, route: string) => string {
+  const plans = new Map<string, { route: string; tactic: string; honestCount: number }>();
+  return (victim, route) => {
+    const plan = plans.get(victim) ?? {
+      route: pick(random, [
+        commitsEndpoint,
+        snapshotOfferEndpoint,
+        snapshotPieceEndpoint,
+        snapshotPieceEndpoint,
+      ]).route,
+      tactic: pick(random, ["trickling", "trickling", "crawling", "silent"]),
+      honestCount: random.below(4),
+    };
+    plans.set(victim, plan);
+    return route === plan.route && plan.honestCount-- <= 0 ? plan.tactic : "honest";
+  };
+}
+
 /** The names of the ways to lie. */
 export const sourceTactics: readonly string[] = Object.keys(tactics).slice(1);
 
 /**
  * Returns what makes a server dishonest. It may keep one tactic forever, keep one for each victim and route, or change
- * with every request. `only` fixes the tactic.
+ * with every request. It may also stall on one route only, after it has won its victim's trust on the others. `only`
+ * fixes the tactic.
  */
 export function lyingSource(
   context: LiarContext,
@@ -73,10 +98,12 @@ export function lyingSource(
 ): (honest: HttpServer) => HttpServer {
   const { random, positionsOf, onLie } = context;
   const rewriter = new Rewriter(random);
-  const scope = pick(random, ["always", "always", "victim and route", "request"]);
+  const scope = pick(random, ["always", "one route", "victim and route", "request"]);
   const chosen = new Map<string, string>();
   const firstBodies = new Map<string, Uint8Array>();
+  const stallingTactic = oneRouteStaller(random);
   const tacticFor = ({ from, route }: HttpRequest): string => {
+    if (scope === "one route" && only === undefined) return stallingTactic(from, route);
     const key = scope === "always" ? "" : `${from} ${route}`;
     const drawn = pick(random, scope === "always" ? sourceTactics : Object.keys(tactics));
     const name = only ?? (scope === "request" ? drawn : (chosen.get(key) ?? drawn));

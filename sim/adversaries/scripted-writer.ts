@@ -69,6 +69,8 @@ interface MisbehaviourCounter {
 export class ScriptedWriter {
   /** Decides in which rounds its blocks abstain. Otherwise its clock does. */
   abstainsIn: ((round: number) => boolean) | undefined;
+  /** Whether it also responds to a fetch for which it has nothing, so that its victim keeps asking. */
+  respondsAlways = false;
   readonly #writer: SimWriter;
   readonly #world: WorldContext;
   readonly #script: Script & MisbehaviourCounter;
@@ -127,7 +129,8 @@ export class ScriptedWriter {
       (block) => block.ref.author !== this.#writer.author || this.#script.sendsTo(block, peer),
     );
     const wires = visible.map(({ wire }) => wire);
-    if (wires.length > 0) this.#send(peer, encodeMessage({ type: "blocks", wires }));
+    if (wires.length > 0 || this.respondsAlways)
+      this.#send(peer, encodeMessage({ type: "blocks", wires }));
   }
 
   #onBlock(wire: Uint8Array): void {

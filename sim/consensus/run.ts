@@ -4,13 +4,14 @@ import { dagConfigOf } from "../../src/core/dag/index.ts";
 import type { WriterVitals } from "../../src/core/replica/index.ts";
 import { MaliciousPublisher } from "../adversaries/malicious-publisher.ts";
 import { withLimits } from "../kernel/small-limits.ts";
+import type { UsagePeaks } from "../kernel/usage.ts";
 import { Clients } from "./clients.ts";
 import { Liveness } from "./liveness.ts";
+import { measureUsage } from "./measure-usage.ts";
 import { Nemesis } from "./nemesis.ts";
 import { openFaultBehind } from "./open-faults.ts";
 import type { Plan } from "./plan.ts";
 import type { SimWriter } from "./sim-writer.ts";
-import { Usage, type UsagePeaks } from "./usage.ts";
 import { World } from "./world.ts";
 
 /** Result of a seed. */
@@ -74,7 +75,7 @@ export function runPlan(plan: Plan, watch?: (world: World) => void): Promise<Out
 
 async function runWorld(world: World, watch?: (world: World) => void): Promise<Outcome> {
   const { plan } = world;
-  const usage = plan.stress && new Usage(world);
+  const usage = plan.stress && measureUsage(world, plan.stress);
   const trace = createHash("sha256");
   const { scheduler, check, links } = world;
   links.conditions = { ...plan.conditions };

@@ -29,7 +29,8 @@ export function drawStress(
   random: Prng,
   { writers, readers, mayBeSlow }: { writers: number; readers: number; mayBeSlow: boolean },
 ): Stress {
-  const limits = drawLimits(random);
+  // With real limits, bulk data would use up the time of a seed before it reaches a quota.
+  const limits = drawLimits(random, { areAllSmall: !mayBeSlow });
   const hosts = [
     ...Array.from({ length: writers }, (_, i) => `w${i}`),
     ...Array.from({ length: readers }, (_, i) => `r${i}`),

@@ -4,7 +4,7 @@ import type { Network } from "../../src/core/committee/index.ts";
 import type { AcceptedBatch, Certificate } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import type { Appended, DueRecord, MirrorEvent } from "../../src/core/mirror/index.ts";
-import type { HostRecovery } from "../../src/core/replica/index.ts";
+import type { HostRecovery, WriterHost } from "../../src/core/replica/index.ts";
 import type { Signatures } from "../kernel/crypto.ts";
 import type { SimHttp } from "../kernel/http.ts";
 import type { SimNetwork } from "../kernel/network.ts";
@@ -22,6 +22,7 @@ export interface HostInfo {
 
 export interface WriterInfo extends HostInfo {
   readonly author: Author;
+  readonly machine: Pick<WriterHost, "recent"> | undefined;
   /** The newest checkpoint that it can prove to be certified. */
   readonly head: { readonly due: Pick<DueRecord, "size"> } | undefined;
 }

@@ -23,6 +23,7 @@ import { defined, ok, type Result } from "../../src/core/base/index.ts";
 import { encode } from "../../src/core/codec/index.ts";
 import type { Member, Network } from "../../src/core/committee/index.ts";
 import { type AcceptedBatch, type Submission, segmentOf } from "../../src/core/consensus/index.ts";
+import type { Verifier } from "../../src/core/crypto/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
 import {
   type FollowerEffect,
@@ -43,8 +44,6 @@ import { EpochServices } from "./epoch-services.ts";
 import { type EpochNode, type EpochWorldContext, memberOf } from "./epoch-world-context.ts";
 
 const home = "/data";
-/** A follower that is more batches behind an epoch than this wants its snapshot at once. */
-const replayMax = 30;
 
 /** A host that runs through several epochs: the unmodified state machines, loop, store and catching up, on a disk that can fail. */
 export class EpochHost implements EpochNode {
@@ -71,9 +70,20 @@ export class EpochHost implements EpochNode {
   fate: string | undefined;
   /** Returns what it sends instead of a frame; `undefined` to send nothing. Adversaries replace it. */
   outgoing: (frame: Uint8Array, to: EpochHost) => Uint8Array | undefined = (frame) => frame;
-  /** `[retain] history` and `[sync] from`. */
+  /** Its settings: `role`, `[sync] replay_max`, `[retain] history` and `[sync] from`. */
+  role: "writer" | "reader" = "writer";
+  replayMax = 30;
   history: "all" | "epoch" = "all";
   configured: readonly string[] = [];
+  /** The hosts that it knows from gossip. */
+  neighbours: readonly string[] = [];
+  signatureChecks = 0;
+  readonly #verifier: Verifier = {
+    verify: (...args) => {
+      this.signatureChecks++;
+      return this.world.verifier.verify(...args);
+    },
+  };
   #wrapServer: (honest: HttpServer) => HttpServer = (honest) => honest;
   #sync: SimSync | undefined;
   #supervisor: Supervisor | undefined;
@@ -99,6 +109,14 @@ export class EpochHost implements EpochNode {
     this.state = new SimStateStore((work) => void world.scheduler.after(100, work));
   }
 
+  get id(): string {
+    return this.name;
+  }
+
+  get isHonest(): boolean {
+    return this.fate === undefined;
+  }
+
   get member(): Member {
     return memberOf(this.world, this.name, this.#firstPair);
   }
@@ -115,7 +133,7 @@ export class EpochHost implements EpochNode {
   async boot(): Promise<void> {
     if (this.isUp || this.isDestroyed) return;
     this.isUp = true;
-    if (this.incarnation === 0 && this.configured.length === 0)
+    if (this.incarnation === 0 && this.role === "writer" && this.configured.length === 0)
       this.configured = this.world.addressesForJoining(this);
     this.#startProcess();
     const process = this.#process;
@@ -200,7 +218,7 @@ export class EpochHost implements EpochNode {
     const { verifier, genesis: chosen } = this.world;
     const { nodeKey } = this.member;
     const guardName = (state: HostStore["state"]): string => {
-      stage = resolveEpochPosition({ chosen, state, verifier, role: "writer", nodeKey });
+      stage = resolveEpochPosition({ chosen, state, verifier, role: this.role, nodeKey });
       return stage.network.epoch === 0 ? "guard" : `guard-${stage.network.epoch}`;
     };
     const opened =
@@ -268,7 +286,7 @@ export class EpochHost implements EpochNode {
       network,
       author,
       recovery,
-      verifier: world.verifier,
+      verifier: this.#verifier,
       view: this.#view,
       blockSigner: signer("block"),
       cosignSigner: signer("cosign"),
@@ -325,7 +343,7 @@ export class EpochHost implements EpochNode {
           ?.answer(effect, (name) => this.writer?.recent(name))
           .then((frame) => world.sendFrame(this, effect.link.peer, frame));
       case "disconnect":
-        return world.ban(this, effect.peer);
+        return world.ban(this, effect.peer, effect.code);
       case "batches-needed":
         return void this.store?.batches.batches(effect.after, effect.until).then((batches) => {
           this.push({ type: "batches", batches });
@@ -407,7 +425,7 @@ export class EpochHost implements EpochNode {
     this.follower = new FollowerHost({
       network,
       recovery,
-      verifier: world.verifier,
+      verifier: this.#verifier,
       view: this.#view,
       ...(until === undefined ? {} : { until }),
     });
@@ -478,11 +496,16 @@ export class EpochHost implements EpochNode {
       }),
     );
     const { self } = stage;
-    if (writer !== undefined && self !== undefined && !world.ignoresHints)
+    if (writer !== undefined && self !== undefined && world.pushesHops)
       this.#supervisor.add(hopPusher({ network, self, writer, store, ports: sync.ports }));
     void this.#supervisor.start();
     sync.enter({
-      ...{ network, newest: stage.newest, store, isWriter: true, replayMax },
+      network,
+      newest: stage.newest,
+      store,
+      isWriter: this.role === "writer",
+      replayMax: this.replayMax,
+      neighbours: () => this.neighbours,
       machine: defined(this.machine, "a running machine"),
       push: (input) => (this.#writerLoop ?? this.#followerLoop)?.push(input),
       configured: this.configured,
@@ -505,7 +528,7 @@ export class EpochHost implements EpochNode {
         ...this.#clock,
         after: (ms, run) => world.scheduler.after(ms, () => isRunning() && run()),
       },
-      verifier: world.verifier,
+      verifier: this.#verifier,
       seed: world.random.next(),
       head: () => this.head,
       wrapServer: (honest) => (request) => this.#wrapServer(honest)(request),

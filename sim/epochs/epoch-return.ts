@@ -8,6 +8,8 @@ export interface Absence {
   /** The slow lines, kB/s: the host's own, or those of all other hosts. */
   readonly rate: number;
   readonly isOwnLine: boolean;
+  /** Whether clients send a small message every few seconds while it returns. */
+  readonly isBusy?: boolean;
   /** What happens while it is away. */
   readonly meanwhile: () => Promise<void>;
 }
@@ -31,10 +33,10 @@ const uncertifiedMax = 8;
 /** Without hints, a returning host may wait until its lease is stale, milliseconds. */
 const noticeMs = { hinted: 45_000, unhinted: 200_000 };
 
-/** Sends about `bytes` of large messages through the running writers, within a few seconds. */
-export async function sendBulk(world: EpochWorld, bytes: number): Promise<void> {
+/** Sends about `bytes` of large messages through the running writers, within `withinMs`. */
+export async function sendBulk(world: EpochWorld, bytes: number, withinMs = 10_000): Promise<void> {
   const size = limits.messageBytesMax - 100;
-  const pauseMs = Math.min(200, (10_000 * size) / bytes);
+  const pauseMs = Math.min(200, (withinMs * size) / bytes);
   for (let sent = 0; sent < bytes && world.failed.length === 0; sent += size) {
     world.send(size);
     await world.run(pauseMs);
@@ -52,16 +54,17 @@ export async function runAbsence(world: EpochWorld, absence: Absence): Promise<R
   const before = world.orderedBytes;
   await meanwhile();
   const missedBytes = world.orderedBytes - before;
-  if (isOwnLine) lines.setRates(host.name, { down: rate });
-  else
-    for (const { name } of world.hosts.filter((one) => one !== host))
-      lines.setRates(name, { up: rate });
+  const slow = world.hosts.filter((one) => (one === host) === isOwnLine);
+  for (const { name } of slow) lines.setRates(name, isOwnLine ? { down: rate } : { up: rate });
   const [fromMs, fromBytes] = [scheduler.nowMs, world.honestBytesTo(host)];
   const { bytesMax, withinMs } = boundsOf(world, { host, rate, missedBytes });
   const goal = positionOf(world.newest);
   void host.boot();
   const isWaiting = (): boolean => !isCurrent(world, host, goal) && world.failed.length === 0;
-  while (isWaiting() && scheduler.nowMs < fromMs + withinMs) await world.run(500);
+  for (let ms = 0; isWaiting() && ms < withinMs; ms += 500) {
+    if (absence.isBusy === true && ms % 4000 === 0) world.send();
+    await world.run(500);
+  }
   const [tookMs, isLate] = [scheduler.nowMs - fromMs, isWaiting()];
   // Copies that are still on their way count too.
   await world.run(Math.min(tookMs, 20_000));

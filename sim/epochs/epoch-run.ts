@@ -1,8 +1,10 @@
 import { limits, Prng } from "../../src/core/base/index.ts";
+import { joinerOf } from "../../src/core/committee/index.ts";
 import { encodeReady, messageKinds } from "../../src/core/mirror/index.ts";
 import type { PlanOptions } from "../consensus/plan.ts";
 import { type ConsensusName, consensusNames, protocolForSeed } from "../consensus/plan.ts";
 import { drawLimits, withLimits } from "../kernel/small-limits.ts";
+import { AbsenceRun } from "./absence-run.ts";
 import { fates, makeFaulty } from "./epoch-adversary.ts";
 import { refoundLiveCommittee } from "./epoch-contest.ts";
 import { forgeWithOldKeys } from "./epoch-forger.ts";
@@ -33,18 +35,21 @@ const staleMs = 150_000;
  * Runs one seed. Hosts join, leave and are replaced, keys are rotated, and epochs end in quick succession, while hosts
  * crash at any step of the epoch change and the network partitions. Up to f writers are dead or hostile forever. The
  * other faults end, and the network must converge. At last, one host returns from an absence over slow lines.
+ * With `stress`, the seed has only an absence, a longer one ({@link AbsenceRun}).
  */
 export async function runEpochs(
   seed: number,
-  { consensus, protocol }: PlanOptions = {},
+  {
+    consensus = consensusForSeed(seed),
+    protocol = protocolForSeed(seed),
+    stress,
+  }: PlanOptions = {},
 ): Promise<EpochOutcome> {
   const overrides = drawLimits(new Prng(seed ^ 0x11a175));
   const { world, drawn } = await withLimits(overrides, async () => {
-    const run = new EpochRun(seed, consensus, protocol);
+    const run = new (stress ? AbsenceRun : EpochRun)(seed, consensus, protocol);
     if (Object.keys(overrides).length > 0) run.drawn.add("small limits");
-    await run.runFaultPhase();
-    await run.runHealedPhase();
-    if (run.world.failed.length === 0) await run.runAbsence();
+    await run.run();
     return run;
   });
   const [violation] = world.failed;
@@ -73,8 +78,8 @@ class EpochRun {
   readonly #random: Prng;
   #isBusy = true;
 
-  /** `first` is the algorithm of the first epoch, by default drawn from the seed. */
-  constructor(seed: number, first = consensusForSeed(seed), protocol = protocolForSeed(seed)) {
+  /** `first` is the algorithm of the first epoch. */
+  constructor(seed: number, first: ConsensusName, protocol: number) {
     this.#random = new Prng(seed ^ 0xe90c);
     const founders = this.#random.chance(0.15) ? 7 : 4;
     this.world = new EpochWorld(seed, { founders, others: 7, consensus: first, protocol });
@@ -86,7 +91,13 @@ class EpochRun {
     if (dropping > 0) this.drawn.add("hosts drop their history");
   }
 
-  async runFaultPhase(): Promise<void> {
+  async run(): Promise<void> {
+    await this.#runFaultPhase();
+    await this.#runHealedPhase();
+    if (this.world.failed.length === 0) await this.#runAbsence();
+  }
+
+  async #runFaultPhase(): Promise<void> {
     const { world } = this;
     await world.boot();
     this.#generateLoad();
@@ -321,7 +332,7 @@ class EpochRun {
   }
 
   /** Ends the faults of the honest hosts. All must reach the same epoch, and every accepted message must be ordered once. */
-  async runHealedPhase(): Promise<void> {
+  async #runHealedPhase(): Promise<void> {
     const { world } = this;
     this.#isBusy = false;
     if (!(await this.#converge(() => this.#heal()))) return;
@@ -360,7 +371,7 @@ class EpochRun {
   }
 
   /** Lets a host miss large messages, epochs and replacements, and return over slow lines. */
-  async runAbsence(): Promise<void> {
+  async #runAbsence(): Promise<void> {
     const { world } = this;
     const { writers, quorum } = world.newest.network;
     const isMember = (host: EpochHost): boolean => writers.some(({ name }) => name === host.name);
@@ -368,11 +379,14 @@ class EpochRun {
     const voting = world.hosts
       .filter((host) => isMember(host) && host.isUp && host !== world.replayer?.host)
       .filter(({ fate }) => fate === undefined || fate === "voting");
-    // The others must be able to go on without it.
+    // The others must be able to go on without it, also once the planned changes have taken effect.
+    const planned = world.newest.machine?.state.membership.planned ?? [];
+    const isNeeded = (one: EpochHost): boolean =>
+      isMember(one)
+        ? voting.length <= quorum
+        : planned.some(({ change }) => joinerOf(change)?.name === one.name);
     const host = this.#pick(
-      world.hosts.filter(
-        (one) => one.isUp && one.fate === undefined && (!isMember(one) || voting.length > quorum),
-      ),
+      world.hosts.filter((one) => one.isUp && one.isHonest && !isNeeded(one)),
     );
     if (host === undefined) return;
     for (const { disk } of world.hosts) disk.heal();

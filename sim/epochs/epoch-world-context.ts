@@ -50,8 +50,9 @@ export interface EpochWorldContext {
   readonly verifier: Verifier;
   readonly nowMs: number;
   readonly http: SimHttp;
-  /** Hosts ignore all signs that they lag, and nobody pushes hops to them. */
+  /** Hosts ignore all signs that they lag. */
   readonly ignoresHints: boolean;
+  readonly pushesHops: boolean;
   /** Returns the addresses that the operator of a new host is given. */
   addressesForJoining(host: EpochNode): readonly string[];
   /** Errors that stopped a host, and violated invariants. */
@@ -59,7 +60,7 @@ export interface EpochWorldContext {
   signer(name: string): Signer;
   later(host: EpochNode, ms: number, run: () => void): void;
   connect(host: EpochNode): void;
-  ban(host: EpochNode, peer: Author): void;
+  ban(host: EpochNode, peer: Author, code: string): void;
   disconnect(host: EpochNode): void;
   findReachable(from: EpochNode, name: string): EpochNode | undefined;
   sendFrame(from: EpochNode, to: Author, frame: Uint8Array): void;

@@ -26,6 +26,7 @@ import { createSignatures } from "../kernel/crypto.ts";
 import { SimHttp } from "../kernel/http.ts";
 import { type Flow, Lines } from "../kernel/lines.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
+import { Usage } from "../kernel/usage.ts";
 import { EpochHost } from "./epoch-host.ts";
 import { EpochLedger, storedLogSize } from "./epoch-ledger.ts";
 import type { EpochReplayer } from "./epoch-replayer.ts";
@@ -68,7 +69,9 @@ export class EpochWorld implements EpochWorldContext {
     },
   });
   readonly random: Prng;
+  readonly usage: Usage;
   ignoresHints = false;
+  #submittedBytes = 0;
   /** About one copy of all batches so far, bytes. */
   orderedBytes = 0;
   readonly genesis: Network;
@@ -143,6 +146,21 @@ export class EpochWorld implements EpochWorldContext {
     );
     if (!network.ok) throw new Error(network.error.detail);
     this.genesis = network.value;
+    this.usage = new Usage({
+      scheduler: this.scheduler,
+      lines: this.lines,
+      http: this.http,
+      hosts: () => this.hosts,
+      peers: founders + 2,
+      payloadBytes: () => this.#submittedBytes + this.orderedBytes,
+      retainedBytesMax: () => 2 * (this.#submittedBytes + this.orderedBytes),
+      fail: (name, detail) => void this.failed.push(`${name} ${detail}`),
+    });
+  }
+
+  /** A push would hide the lack of hints, so it then waits until a host may have nobody to ask. */
+  get pushesHops(): boolean {
+    return !this.ignoresHints || this.hosts.some(({ isDestroyed }) => isDestroyed);
   }
 
   get nowMs(): number {
@@ -179,18 +197,13 @@ export class EpochWorld implements EpochWorldContext {
     return this.hosts.filter(({ writer }) => writer !== undefined);
   }
 
-  /** A host in the newest epoch that any host has reached. */
+  /** The honest host that is furthest: in the newest epoch, running if one is, and with the most batches. */
   get newest(): EpochHost {
-    const up = this.hosts.filter(
-      ({ stage, isDestroyed, fate }) => stage !== undefined && !isDestroyed && fate === undefined,
-    );
-    return defined(
-      up.reduce<EpochHost | undefined>(
-        (a, b) => (a === undefined || b.epoch > a.epoch ? b : a),
-        undefined,
-      ),
-      "a host is running",
-    );
+    const commitOf = ({ machine }: EpochHost): number => machine?.state.commit.index ?? -1;
+    const [newest] = this.hosts
+      .filter(({ stage, isDestroyed, isHonest }) => stage !== undefined && !isDestroyed && isHonest)
+      .sort((a, b) => b.epoch - a.epoch || commitOf(b) - commitOf(a));
+    return defined(newest, "a host has started");
   }
 
   async boot(): Promise<void> {
@@ -200,7 +213,10 @@ export class EpochWorld implements EpochWorldContext {
   }
 
   run(ms: number): Promise<void> {
-    return this.scheduler.run(this.scheduler.nowMs + ms, () => this.failed.length === 0);
+    return this.scheduler.run(this.scheduler.nowMs + ms, () => {
+      this.usage.check();
+      return this.failed.length === 0;
+    });
   }
 
   addressesForJoining(host: EpochNode): readonly string[] {
@@ -269,6 +285,8 @@ export class EpochWorld implements EpochWorldContext {
       if (isRedundant || isOtherNetwork || this.isCut(host, other)) continue;
       const session = ++this.#session;
       this.#links.set(pair, session);
+      this.usage.onLink(host.name);
+      this.usage.onLink(other.name);
       const author = (node: EpochNode): Author => defined(node.stage?.self, "a writer");
       host.push({ type: "peer-up", peer: author(other), session });
       other.push({ type: "peer-up", peer: author(host), session });
@@ -276,10 +294,14 @@ export class EpochWorld implements EpochWorldContext {
   }
 
   /** Breaks the link to a peer that violated the protocol. It is restored after a while, as with real hosts. */
-  ban(host: EpochNode, peer: Author): void {
+  ban(host: EpochNode, peer: Author, code?: string): void {
     const banned = this.writers.find(
       ({ stage, epoch }) => stage?.self === peer && epoch === host.epoch,
     );
+    const isHonest = (node: EpochNode | undefined): boolean =>
+      node !== undefined && node !== this.replayer?.host && this.host(node.name).isHonest;
+    if (code !== undefined && isHonest(host) && isHonest(banned))
+      this.failed.push(`I15 ${host.name} banned the honest writer ${peer}: ${code}`);
     if (banned !== undefined) this.#unlink(host, banned);
     this.later(host, 5000, () => this.connect(host));
   }
@@ -321,9 +343,11 @@ export class EpochWorld implements EpochWorldContext {
     const old = this.replayer?.replayAfter(from, frame);
     const deliver = (): void => {
       if (this.#links.get(pair) !== session) return;
-      target.push({ type: "message", peer: source, frame: sent });
+      const arrived = this.usage.onFrame(from.name, target.name, sent);
+      target.push({ type: "message", peer: source, frame: arrived });
       if (old !== undefined) target.push({ type: "message", peer: source, frame: old });
     };
+    this.usage.onSent(from.name, target.name, sent);
     flow.send(sent.length, (inMs, isLast) => {
       if (isLast) this.scheduler.after(this.#arrivalInMs(link, inMs + this.#delayMs()), deliver);
     });
@@ -370,6 +394,7 @@ export class EpochWorld implements EpochWorldContext {
     const writers = this.writers.filter(({ fate }) => fate === undefined);
     const host = writers[this.random.below(Math.max(1, writers.length))];
     const ticket = ++this.#ticket;
+    this.#submittedBytes += bytes;
     const text = `m${ticket}`;
     if (host?.submit(ticket, text.padEnd(bytes)) === true)
       this.#pending.set(ticket, { text, host, run: this.#runs.get(host) ?? 0 });

@@ -20,6 +20,15 @@ export type HttpReply =
 
 export type HttpServer = (request: HttpRequest) => Promise<HttpReply>;
 
+/** Sees the traffic of all hosts. */
+interface HttpObserver {
+  onRequest(from: string): void;
+  /** A server begins to send a response. */
+  onReply(from: string, to: string, reply: HttpReply): void;
+  /** Returns what to give to the client in place of a body that has arrived. */
+  onBody(to: string, body: Uint8Array): Uint8Array;
+}
+
 /** The paths between hosts. */
 interface Paths {
   /** Draws a one-way delay, milliseconds. */
@@ -37,8 +46,7 @@ export class SimHttp {
   readonly #deps: { readonly scheduler: Scheduler; readonly lines: Lines; readonly paths: Paths };
   readonly #servers = new Map<string, HttpServer>();
   readonly #exchanges = new Set<Exchange>();
-  /** Called with each response that a server begins to send. */
-  onReply: (server: string, request: HttpRequest, reply: HttpReply) => void = () => undefined;
+  observer: HttpObserver | undefined;
 
   constructor(deps: {
     readonly scheduler: Scheduler;
@@ -65,29 +73,33 @@ export class SimHttp {
       const to = url.replace("http://", "");
       const exchange = new Exchange(this.#deps, { from, to, options });
       this.#exchanges.add(exchange);
+      this.observer?.onRequest(from);
       const body = options.body instanceof Uint8Array ? options.body : undefined;
       exchange.start(body, () => this.#serve(to, { from, route: endpoint.route, params, body }));
       const reply = await exchange.reply.finally(() => this.#exchanges.delete(exchange));
-      return parse({ url, endpoint, params }, reply);
+      if ("code" in reply) throw new ServerError(url, 400, reply.code, "refused");
+      return parse(
+        { url, endpoint, params },
+        this.observer?.onBody(from, reply.body) ?? reply.body,
+      );
     };
   }
 
   async #serve(id: string, request: HttpRequest): Promise<HttpReply | undefined> {
     const reply = await this.#servers.get(id)?.(request);
-    if (reply !== undefined) this.onReply(id, request, reply);
+    if (reply !== undefined) this.observer?.onReply(id, request.from, reply);
     return reply;
   }
 }
 
 function parse<Params, Reply>(
   request: { readonly url: string; readonly endpoint: Endpoint<Params, Reply>; params: Params },
-  reply: Exclude<HttpReply, "silence">,
+  body: Uint8Array,
 ): Reply {
   const { url, endpoint, params } = request;
-  if ("code" in reply) throw new ServerError(url, 400, reply.code, "refused");
-  if (reply.body.length > endpoint.replyBytesMax(params))
+  if (body.length > endpoint.replyBytesMax(params))
     throw new ServerError(url, 200, "TOO_LONG", "the response is too long");
-  const parsed = endpoint.parse(reply.body);
+  const parsed = endpoint.parse(body);
   if (parsed.ok) return parsed.value;
   throw new ServerError(url, 200, parsed.error.code, parsed.error.detail);
 }

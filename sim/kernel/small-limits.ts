@@ -45,8 +45,9 @@ const groups: readonly ((random: Prng) => LimitOverrides)[] = [
   (random) => ({ appendersMax: 1 + random.below(4) }),
 ];
 
-/** Draws the limits of a seed. A quarter of the seeds keep all real ones; in the others, most are small. */
-export function drawLimits(random: Prng): LimitOverrides {
+/** Draws the limits of a seed. Unless `areAllSmall`, a quarter of the seeds keep all real ones, and the others a few. */
+export function drawLimits(random: Prng, { areAllSmall = false } = {}): LimitOverrides {
+  if (areAllSmall) return Object.assign({}, ...groups.map((group) => group(random)));
   if (random.chance(0.25)) return {};
   return Object.assign({}, ...groups.map((group) => (random.chance(0.8) ? group(random) : {})));
 }

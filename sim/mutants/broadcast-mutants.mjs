@@ -170,13 +170,6 @@ export const broadcastMutants = [
   },
   {
     file: "core/broadcast/request-windows.js",
-    find: "window.open < this.#size",
-    put: "true",
-    says: "a peer gets any number of unanswered requests",
-    test: "core/broadcast/request-windows",
-  },
-  {
-    file: "core/broadcast/request-windows.js",
     find: "[f] ?? 0",
     put: "[0] ?? 0",
     says: "one slow peer keeps a writer from fetching",
@@ -226,25 +219,11 @@ export const broadcastMutants = [
     test: "core/dag/long-stall",
   },
   {
-    file: "core/dag/machine.js",
-    find: "this.round <= this.horizon + 1",
-    put: "this.round <= this.horizon",
-    says: "stalls: a block is proposed on pruned parents",
-    test: "core/dag/long-stall",
-  },
-  {
     file: "core/dag/ordering.js",
     find: "uncertifiedMax, this.#votes.endorsedIndex",
     put: "uncertifiedMax",
     says: "stalls: writers without certificates never meet",
     test: "core/dag/long-stall",
-  },
-  {
-    file: "app/host/store/log/log-index.js",
-    find: "this.#lastBatch = position;",
-    put: "",
-    says: "stalls: a restart forgets a commit that was cut short",
-    test: "app/store/log-index",
   },
   {
     file: "core/dag/suspended-blocks.js",
@@ -331,13 +310,6 @@ export const broadcastMutants = [
     test: "app/store/host-store",
   },
   {
-    file: "core/dag/admission.js",
-    find: "return [];",
-    put: ";",
-    says: "catch-up: blocks are fetched only to be dropped",
-    test: "core/dag/inventories",
-  },
-  {
     file: "app/host/sync/hop-gate.js",
     find: "hop.from !== this.#newest || ",
     put: "",
@@ -350,13 +322,6 @@ export const broadcastMutants = [
     put: "> 0",
     says: "epoch discovery: one lost writer blocks a refounding",
     test: "app/committee/refounding-service",
-  },
-  {
-    file: "app/host/committee/hop-pusher.js",
-    find: "hops.length > 0",
-    put: "false",
-    says: "epoch discovery: no hops are pushed",
-    test: "walk/dropped-history",
   },
   {
     file: "core/replica/replica.js",

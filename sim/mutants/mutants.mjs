@@ -1,6 +1,7 @@
 // Bugs to plant: one line of the built safety code each. `file` below dist/src, `find` stands there exactly once.
 // `test` names the test file that must notice it, such as "core/mirror/dkg"; without it, seeds and all unit tests are tried.
 // `title`, a pattern, selects the test within a slow file.
+// `and` has further edits of the same bug, three strings for each.
 // `also` disables other checks that would mask the bug. Those edits alone must not fail the test.
 import { broadcastMutants } from "./broadcast-mutants.mjs";
 import { clientMutants } from "./client-mutants.mjs";
@@ -8,6 +9,7 @@ import { durabilityMutants } from "./durability-mutants.mjs";
 import { embargoMutants } from "./embargo-mutants.mjs";
 import { gateMutants } from "./gate-mutants.mjs";
 import { jointKeyMutants } from "./joint-key-mutants.mjs";
+import { pastFaults } from "./past-faults.mjs";
 import { protocolMutants } from "./protocol-mutants.mjs";
 import { registerMutants } from "./register-mutants.mjs";
 import { repositoryMutants } from "./repository-mutants.mjs";
@@ -36,6 +38,7 @@ export const mutants = [
   ...serviceMutants,
   ...stagingMutants,
   ...syncMutants,
+  ...pastFaults,
   // ── the rule ──
   {
     file: "core/dag/decide.js",

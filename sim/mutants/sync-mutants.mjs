@@ -24,8 +24,8 @@ export const syncMutants = [
   },
   {
     file: "core/sync/sync-loop.js",
-    find: 'if (classOf(source, now.sources) !== "strangers")',
-    put: "if (false)",
+    find: ' || classOf(source, now.sources) !== "strangers"',
+    put: "",
     says: "sync: a writer's response is cancelled while it arrives",
     test: "core/sync/visits",
   },
@@ -86,20 +86,43 @@ export const syncMutants = [
     test: "core/sync/snapshots",
   },
   {
-    file: "core/sync/snapshot-transfers.js",
-    find: "fill(missing.values(), pace.bytesMax, isOverdue)",
-    put: "[]",
-    says: "sync: a slow source keeps the pieces that it was asked for",
-    test: "core/sync/snapshots",
-  },
-  {
     file: "core/sync/history-sources.js",
     find: "dropped >= needed &&",
     put: "dropped >= 1 &&",
     says: "dropped history: one source makes a joiner go on without old batches",
     test: "core/sync/history",
   },
+  {
+    file: "core/sync/pace.js",
+    find: "isWitnessed ? 2 * expectedMs : 0",
+    put: "2 * expectedMs",
+    says: "sync: one slow source sets the hedge delay",
+    test: "core/sync/any-source",
+  },
+  {
+    file: "core/broadcast/plumtree-broadcast.js",
+    find: "overdue.slice(0, free)",
+    put: "overdue",
+    also: ["core/broadcast/plumtree-broadcast.js", "<= 3 * this.#followedMax", ">= 0"],
+    says: "sync: announcements open any number of requests",
+    test: "core/sync/any-source",
+  },
+  {
+    file: "app/host/committee/backfill.js",
+    find: "if (stored !== undefined ||",
+    put: "store.past.lacksContent = false; if (stored !== undefined ||",
+    says: "sync: a restart forgets the content of old batches",
+    test: "walk/dropped-history",
+    title: "old change lists",
+  },
   // ── the gates ──
+  {
+    file: "app/host/sync/follow-response.js",
+    find: "Buffer.from(new Uint8Array(value).buffer)",
+    put: "value",
+    says: "sync: an accepted batch keeps its whole response in memory",
+    test: "app/sync/commit-gate",
+  },
   {
     file: "app/host/sync/snapshot-gate.js",
     find: " || sha256(bytes) !== ref.digest",
@@ -122,13 +145,6 @@ export const syncMutants = [
     test: "app/sync/history-gate",
   },
   // ── writers ──
-  {
-    file: "core/dag/participant.js",
-    find: "reported[this.#config.rule.f]",
-    put: "reported[0]",
-    says: "one writer's claim pauses another for as long as the network commits",
-    test: "core/replica/writer-host",
-  },
   {
     file: "core/dag/participant.js",
     find: 'case "range":\n                return this.#fault(peer, "NOT_ASKED");',

@@ -1,13 +1,6 @@
 // Bugs to plant in PBFT and the collector: in the code that they share, and in that of the collector alone.
 export const votingMutants = [
   {
-    file: "core/pbft/participant.js",
-    find: "this.#repeatRequest(monotonicMs);",
-    put: "",
-    says: "pbft: a dropped request is never repeated",
-    test: "core/pbft/faulty-primary",
-  },
-  {
     file: "core/pbft/agreement.js",
     find: " || change.author === this.#deps.self",
     put: "",

@@ -5,7 +5,6 @@ import { sourceTactics } from "../../sim/adversaries/lying-source.ts";
 import { makeFaulty } from "../../sim/epochs/epoch-adversary.ts";
 import { copiesMax, runAbsence, sendBulk } from "../../sim/epochs/epoch-return.ts";
 import { consensusNames, EpochWorld } from "../../sim/index.ts";
-import { tier } from "../support/scope.ts";
 
 for (const consensus of consensusNames)
   test(`${consensus}: at 128 kB/s, a writer receives at most ${copiesMax} times what it missed`, async () => {
@@ -24,29 +23,25 @@ for (const consensus of consensusNames)
   });
 
 for (const [i, tactic] of sourceTactics.entries())
-  test(
-    `a writer returns after two epochs and dropped history, beside a source that is ${tactic}`,
-    tier(i < 3 ? "ci" : "long"),
-    async () => {
-      const world = new EpochWorld(10 + i, { consensus: consensusNames[i % 3] ?? "dag" });
-      world.ignoresHints = true;
-      for (const host of world.hosts) host.history = "epoch";
-      await world.boot();
-      let lies = 0;
-      makeFaulty(world, world.host("h0"), { fate: "voting", tactic, onLie: () => lies++ });
-      const meanwhile = async (): Promise<void> => {
-        for (let epoch = 0; epoch < 2; epoch++) {
-          await sendBulk(world, 200_000);
-          world.change({ kind: "end-epoch" });
-          await world.run(15_000);
-        }
+  test(`a writer returns after two epochs and dropped history, beside a source that is ${tactic}`, async () => {
+    const world = new EpochWorld(10 + i, { consensus: consensusNames[i % 3] ?? "dag" });
+    world.ignoresHints = true;
+    for (const host of world.hosts) host.history = "epoch";
+    await world.boot();
+    let lies = 0;
+    makeFaulty(world, world.host("h0"), { fate: "voting", tactic, onLie: () => lies++ });
+    const meanwhile = async (): Promise<void> => {
+      for (let epoch = 0; epoch < 2; epoch++) {
         await sendBulk(world, 200_000);
-        await world.run(3000);
-        lies = 0;
-      };
-      const host = world.host("h3");
-      const { failure } = await runAbsence(world, { host, rate: 64, isOwnLine: true, meanwhile });
-      assert.deepEqual([failure, world.failed], [undefined, []]);
-      assert.ok(host.epoch >= 1 && lies > 0, `epoch ${host.epoch}, ${lies} lies`);
-    },
-  );
+        world.change({ kind: "end-epoch" });
+        await world.run(15_000);
+      }
+      await sendBulk(world, 200_000);
+      await world.run(3000);
+      lies = 0;
+    };
+    const host = world.host("h3");
+    const { failure } = await runAbsence(world, { host, rate: 64, isOwnLine: true, meanwhile });
+    assert.deepEqual([failure, world.failed], [undefined, []]);
+    assert.ok(host.epoch >= 1 && lies > 0, `epoch ${host.epoch}, ${lies} lies`);
+  });

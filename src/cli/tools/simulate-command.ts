@@ -57,7 +57,6 @@ const seededOptions = [
   "fault",
   "off",
   "storm",
-  "stress",
   "timeline",
   "scenario",
 ];
@@ -70,7 +69,7 @@ const epochsOption = new Option(
 const registersOption = new Option(
   "--registers",
   "simulate registers, with clients, Byzantine writers and changing committees",
-).conflicts([...seededOptions, "epochs", "consensus"]);
+).conflicts([...seededOptions, "epochs", "consensus", "stress"]);
 
 const protocolOption = new Option(
   "--protocol <N>",
@@ -126,7 +125,7 @@ export function simulateCommand(program: Command): void {
     .option("--off <kinds>", `kinds of fault to disable: ${faultKinds.join(",")}`, troublesFlag)
     .option(
       "--stress",
-      "add slow lines, small limits, large messages, lying sources and colluding writers",
+      "add slow lines, small limits, large messages, lying sources and colluding writers; with --epochs, a host returns from a long absence",
     )
     .option("--storm <s>", "seconds of faults before the network heals (default: 25)", natural)
     .option("--timeline <file>", "draw hosts, messages, commits and faults as SVG")

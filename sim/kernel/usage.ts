@@ -1,0 +1,197 @@
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { defined } from "../../src/core/base/index.ts";
+import { sha256 } from "../../src/core/crypto/index.ts";
+import type { HttpReply, SimHttp } from "./http.ts";
+import type { Lines } from "./lines.ts";
+import type { Scheduler } from "./scheduler.ts";
+
+/** Smaller frames and responses are only counted. */
+const largeBytes = 2048;
+const windowMs = 5000;
+/** Signatures that a host may check in a window: some for its clients and its restarts, and a few per input. */
+const checks = { free: 5000, perFrame: 8, bytesPerCheck: 64 };
+/** HTTP requests that a host may send in a window, and that it may add for each batch that it executes. */
+const requests = { free: 1500, perBatch: 20 };
+/** How often honest sources may have to send one large response to a host, in one epoch and process. */
+const repeatsMax = 16;
+/** Copies of all payload that a writer may send to each other host: one that it pushes, and one that it serves. */
+const copiesMax = 2;
+/** What bounds on bytes allow besides payload. */
+const overheadBytes = 500_000;
+
+/** The largest share of each bound that an honest host has used. More than 1 fails the seed. */
+export type UsagePeaks = Record<"retained" | "checks" | "sent" | "requests" | "repeats", number>;
+
+/** What the simulator itself knows about a host. */
+interface MeteredHost {
+  readonly id: string;
+  readonly isHonest: boolean;
+  readonly incarnation: number;
+  readonly signatureChecks: number;
+  readonly machine: { readonly state: { readonly commit: { readonly index: number } } } | undefined;
+}
+
+interface MeteredWorld {
+  readonly scheduler: Scheduler;
+  readonly lines: Lines;
+  readonly http: SimHttp;
+  hosts(): readonly MeteredHost[];
+  /** The other writers of a committee. */
+  readonly peers: number;
+  /** The large messages that clients submit, bytes. */
+  payloadBytes(): number;
+  /** What the algorithm may keep of its inputs, bytes. */
+  retainedBytesMax(): number;
+  fail(check: string, detail: string): void;
+}
+
+/** The counters of one host. */
+class Meter {
+  readonly host: MeteredHost;
+  /** The large inputs that may still be in memory. */
+  inputs: { readonly memory: WeakRef<ArrayBufferLike>; readonly bytes: number }[] = [];
+  inputBytes = 0;
+  /** The value of `inputBytes` at which to look again. */
+  collectAtBytes = 0;
+  sentBytes = 0;
+  /** Its links that have come up. A new link to a peer may repeat what the old one lost. */
+  links = 0;
+  /** Incarnation and digest of a large response → how often it was sent. */
+  readonly responses = new Map<string, number>();
+  window = { incarnation: 0, checks: 0, frames: 0, bytes: 0, requests: 0, executed: 0 };
+
+  constructor(host: MeteredHost) {
+    this.host = host;
+  }
+
+  /** Returns a copy that only the host refers to. */
+  track(input: Uint8Array): Uint8Array {
+    if (input.length < largeBytes) return input;
+    const memory = new Uint8Array(input).buffer;
+    this.inputs.push({ memory: new WeakRef(memory), bytes: input.length });
+    this.inputBytes += input.length;
+    return Buffer.from(memory);
+  }
+}
+
+let collect: (() => void) | undefined;
+
+function collectGarbage(): void {
+  setFlagsFromString("--expose-gc");
+  collect ??= runInNewContext("gc") as () => void;
+  collect();
+}
+
+/**
+ * Measures the memory, the signature checks and the traffic of each honest host, without asking it. Memory is the
+ * received frames and responses that survive a garbage collection.
+ */
+export class Usage {
+  readonly peaks: UsagePeaks = { retained: 0, checks: 0, sent: 0, requests: 0, repeats: 0 };
+  readonly #world: MeteredWorld;
+  readonly #meters = new Map<string, Meter>();
+  /** Large frames of Byzantine writers, bytes. Honest ones may have to pass them on. */
+  #byzantineBytes = 0;
+  #windowEndMs = windowMs;
+
+  constructor(world: MeteredWorld) {
+    this.#world = world;
+    world.http.observer = {
+      onRequest: (from) => void this.#meter(from).window.requests++,
+      onReply: (from, to, reply) => this.#onReply(from, to, reply),
+      onBody: (to, body) => this.#meter(to).track(body),
+    };
+  }
+
+  #meter(id: string): Meter {
+    const find = (): MeteredHost | undefined => this.#world.hosts().find((host) => host.id === id);
+    const meter = this.#meters.get(id) ?? new Meter(defined(find(), "a host of the world"));
+    this.#meters.set(id, meter);
+    return meter;
+  }
+
+  #isHonest(id: string): boolean {
+    return this.#meter(id).host.isHonest;
+  }
+
+  onLink(id: string): void {
+    this.#meter(id).links++;
+  }
+
+  onSent(from: string, to: string, { length }: Uint8Array): void {
+    if (length >= largeBytes && this.#isHonest(to)) this.#meter(from).sentBytes += length;
+  }
+
+  /** Returns what to give to the recipient in place of the frame. */
+  onFrame(from: string, to: string, frame: Uint8Array): Uint8Array {
+    if (frame.length >= largeBytes && !this.#isHonest(from)) this.#byzantineBytes += frame.length;
+    this.#meter(to).window.frames++;
+    return this.#meter(to).track(frame);
+  }
+
+  #onReply(from: string, to: string, reply: HttpReply): void {
+    if (reply === "silence" || !("body" in reply) || reply.body.length < largeBytes) return;
+    if (!this.#isHonest(from) || !this.#isHonest(to)) return;
+    const { host, responses } = this.#meter(to);
+    const key = `${host.incarnation} ${sha256(reply.body)}`;
+    const count = (responses.get(key) ?? 0) + 1;
+    responses.set(key, count);
+    const detail = `${to} requested the same ${reply.body.length} bytes ${count} times`;
+    this.#judge("repeats", count / repeatsMax, detail);
+  }
+
+  /** Called after every event. */
+  check(): void {
+    const { nowMs } = this.#world.scheduler;
+    const isWindowOver = nowMs >= this.#windowEndMs;
+    if (isWindowOver) this.#windowEndMs = nowMs + windowMs;
+    for (const meter of this.#meters.values()) {
+      if (!meter.host.isHonest) continue;
+      if (meter.inputBytes > meter.collectAtBytes) this.#checkMemory(meter);
+      if (isWindowOver) this.#endWindow(meter);
+    }
+  }
+
+  #checkMemory(meter: Meter): void {
+    const most = this.#world.retainedBytesMax() + overheadBytes;
+    if (meter.inputBytes > most) {
+      collectGarbage();
+      meter.inputs = meter.inputs.filter(({ memory }) => memory.deref() !== undefined);
+      meter.inputBytes = meter.inputs.reduce((sum, { bytes }) => sum + bytes, 0);
+      const detail = `${meter.host.id} retains ${meter.inputBytes} bytes`;
+      this.#judge("retained", meter.inputBytes / most, detail);
+    }
+    meter.collectAtBytes = Math.max(most, meter.inputBytes + most / 4);
+  }
+
+  #endWindow(meter: Meter): void {
+    const { id, incarnation, signatureChecks, machine } = meter.host;
+    const bytes = this.#world.lines.receivedBytes(id, (from) => this.#isHonest(from));
+    const executed = machine?.state.commit.index ?? 0;
+    const next = { incarnation, checks: signatureChecks, frames: 0, bytes, requests: 0, executed };
+    // A restart checks the whole log again.
+    if (incarnation === meter.window.incarnation) this.#checkWork(meter, next);
+    meter.window = next;
+    const { peers, payloadBytes } = this.#world;
+    const copies = copiesMax * peers + Math.max(0, meter.links - peers);
+    const most = copies * (payloadBytes() + this.#byzantineBytes) + overheadBytes;
+    this.#judge("sent", meter.sentBytes / most, `${id} sent ${meter.sentBytes} bytes`);
+  }
+
+  #checkWork({ host: { id }, window }: Meter, next: Meter["window"]): void {
+    const done = next.checks - window.checks;
+    const inputs =
+      checks.perFrame * window.frames +
+      Math.min(1_000_000, next.bytes - window.bytes) / checks.bytesPerCheck;
+    const detail = `${id} checked ${done} signatures for ${window.frames} frames`;
+    this.#judge("checks", done / (checks.free + inputs), detail);
+    const most = requests.free + requests.perBatch * Math.max(0, next.executed - window.executed);
+    this.#judge("requests", window.requests / most, `${id} sent ${window.requests} requests`);
+  }
+
+  #judge(kind: keyof UsagePeaks, share: number, detail: string): void {
+    this.peaks[kind] = Math.max(this.peaks[kind], share);
+    if (share > 1) this.#world.fail(`U-${kind}`, `${detail}, ${share.toFixed(1)} times its bound`);
+  }
+}

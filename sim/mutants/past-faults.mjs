@@ -1,0 +1,109 @@
+// Faults of catching up and ordering that were once fixed, planted again to show what random seeds find without a
+// scenario. Where the faulty code has been replaced, the edit gives its successor the same fault. `worlds` are the kinds
+// of seeds that run the code. `mutants.mjs` describes the other fields.
+const absences = [{ epochs: true, stress: true }];
+const dagAbsences = [{ epochs: true, stress: true, consensus: "dag" }];
+const dag = [{ stress: true }];
+const voting = ["pbft", "collector"].map((consensus) => ({ consensus, stress: true }));
+
+export const pastFaults = [
+  // ── a claim is believed ──
+  {
+    file: "core/dag/participant.js",
+    find: "reported[this.#config.rule.f]",
+    put: "reported[0]",
+    says: "past fault 58500a6f: a claim to be ahead keeps a writer from signing",
+    test: "core/replica/writer-host",
+    worlds: dag,
+  },
+  {
+    file: "core/sync/snapshot-transfers.js",
+    find: "fill(missing.values(), pace.bytesMax, isOverdue)",
+    put: "[]",
+    says: "past fault 5a511180: a slow source keeps the requests for pieces",
+    test: "core/sync/snapshots",
+    worlds: absences,
+  },
+  {
+    file: "core/sync/sync-loop.js",
+    find: "let wakeMs = Number.POSITIVE_INFINITY;",
+    put: 'let wakeMs = Infinity; if ([...this.#open.values()].some(({ item }) => item.kind === "hops")) return wakeMs;',
+    says: "past fault b103c1e4: one source that trickles hops holds up a start",
+    test: "core/sync/visits",
+    worlds: absences,
+  },
+  // ── something is tried only once, or after one event ──
+  {
+    file: "core/pbft/participant.js",
+    find: "this.#repeatRequest(monotonicMs);",
+    put: "",
+    says: "past fault 745dbb34: a dropped request is never repeated",
+    test: "core/pbft/faulty-primary",
+    worlds: voting,
+  },
+  {
+    file: "core/sync/visit.js",
+    find: 'case "hops":',
+    put: 'case "hops": if (visit.outcomes.get("batches")?.code !== "OTHER_EPOCH") return undefined;',
+    says: "past fault 5a511180: dropped history does not start a fetch of hops",
+    test: "core/sync/visits",
+    worlds: absences,
+  },
+  {
+    file: "app/host/committee/hop-pusher.js",
+    find: "hops.length > 0",
+    put: "false",
+    says: "past fault 334e7d48: a returning writer depends on gossip",
+    test: "walk/dropped-history",
+    worlds: absences,
+  },
+  // ── slow lines ──
+  {
+    file: "app/host/sync/catch-up.js",
+    find: "deadlineMs: noDeadlineMs",
+    put: "deadlineMs: 30_000",
+    says: "past fault db089ada: commits have a fixed deadline",
+    worlds: absences,
+  },
+  {
+    file: "core/broadcast/request-windows.js",
+    find: "window.open < this.#size",
+    put: "true",
+    says: "past fault dd2e854f: retries for blocks fill a slow line",
+    test: "core/broadcast/request-windows",
+    worlds: dagAbsences,
+  },
+  {
+    file: "core/broadcast/block-synchroniser.js",
+    find: "windowSize = Infinity",
+    put: "windowSize = 3",
+    says: "past fault eb7711a6: request windows starve pbft",
+    worlds: voting,
+  },
+  {
+    file: "core/dag/admission.js",
+    find: "return [];",
+    put: ";",
+    and: ["core/dag/participant.js", "{ isBehind: this.#isFarBehind }", "{ isBehind: false }"],
+    says: "past fault 09828743: a lagging writer fetches blocks that it drops",
+    test: "core/dag/inventories",
+    worlds: dagAbsences,
+  },
+  // ── ancestors of blocks ──
+  {
+    file: "app/host/store/log/log-index.js",
+    find: "this.#lastBatch = position;",
+    put: "",
+    says: "past fault 5cb157e5: a restart omits a commit whose blocks are below the horizon",
+    test: "app/store/log-index",
+    worlds: dag,
+  },
+  {
+    file: "core/dag/machine.js",
+    find: "this.round <= this.horizon + 1",
+    put: "this.round <= this.horizon",
+    says: "past fault eda4dfe6: a writer proposes on pruned parents",
+    test: "core/dag/long-stall",
+    worlds: dag,
+  },
+];
