@@ -45,6 +45,8 @@ const chosen = mutants
   .slice(Number(values.from) - 1)
   .filter(({ says }) => wanted?.some((text) => says.includes(text)) ?? true);
 if (chosen.length === 0) throw new Error("--only and --from select no bug of sim/mutants");
+// Only the tests that CI runs count.
+process.env.SMALTI_TESTS_SKIP = "long";
 // A check must draw the same cases with and without the bug.
 if (process.env.SMALTI_SEED === "random") {
   process.env.SMALTI_SEED = String(Date.now() % 2 ** 31);

@@ -87,11 +87,16 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
     assert.equal(digestIn("git"), digestIn("pack"));
   });
 
-  test("npm link in a clone", () => {
+  test("the README's commands install a fresh clone, and run the demo", () => {
+    const blocks = [...readFileSync(join(root, "README.md"), "utf8").matchAll(/^```sh\n(.*)/gm)];
+    const [install, demo] = blocks.map(([, firstLine]) => firstLine);
     const prefix = join(work, "link", "prefix");
-    const script = 'cd "$0" && npm_config_prefix="$1" npm link --ignore-scripts';
-    run("link", "sh", "-c", script, root, prefix);
+    run("link", "git", "clone", "--quiet", root, "clone");
+    const type = (line = "false"): string =>
+      run("link", "sh", "-c", `cd clone && export npm_config_prefix="$0" && ${line}`, prefix);
+    type(install);
     assert.match(run("link", join(prefix, "bin", "smalti"), "testnet", "-o", "net"), /w0/);
+    assert.match(type(demo), works);
   });
 
   test("programs compile against its types, without skipLibCheck", () => {

@@ -127,6 +127,13 @@ test("CI runs the commands of the README and of every start page", () => {
   );
 });
 
+test("CI runs both commands, the README's installation, and the test of a fork", () => {
+  for (const command of ["npm test", "npm run test:all"])
+    assert.ok(read(".ci/run").includes(`\n${command} || failed=1\n`), command);
+  assert.ok(titlesInCi("package/install").some((title) => title.startsWith("the README's")));
+  assert.ok(titlesInCi("sim/adversaries").some((title) => title.includes("twins cause forks")));
+});
+
 test("CI runs serve --watch, and installs the Debian package", () => {
   assert.ok(titlesInCi("system/hosts/serve").some((title) => title.startsWith("--watch")));
   assert.ok(titlesInCi("package/deb").some((title) => title.startsWith("an ordinary user runs")));

@@ -10,8 +10,10 @@ function tierOfRun(): Tier | undefined {
   throw new Error(`SMALTI_TESTS takes quick, ci or long, not "${given}"`);
 }
 
-/** It is `undefined` if a file runs by itself, as for a planted bug. Then all its tests run, with the cases of CI. */
+/** It is `undefined` if a file runs by itself. Then all its tests run, with the cases of CI. */
 const run = tierOfRun();
+/** A planted bug must be detected by a test that CI runs. */
+const skipsLong = process.env["SMALTI_TESTS_SKIP"] === "long";
 const scope = run ?? "ci";
 
 export const isQuick = scope === "quick";
@@ -22,7 +24,8 @@ export const isLong = scope === "long";
  * file, `tier("quick")` marks a test that `npm run test:all` need not repeat.
  */
 export function tier(name: Tier): { readonly skip?: string } {
-  return run === undefined || run === "long" || run === name ? {} : { skip: `tier ${name}` };
+  const isIncluded = run === undefined ? name !== "long" || !skipsLong : run === "long" || run === name;
+  return isIncluded ? {} : { skip: `tier ${name}` };
 }
 
 /** Returns the cases that this part of a long run takes. `SMALTI_SLICES=0,3/16` selects two slices of 16. */
