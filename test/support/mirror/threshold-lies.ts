@@ -53,23 +53,27 @@ export type Twist = (
 ) => ThresholdMessageBody | undefined;
 
 /** A dealing that passes every public check, although the share of each victim is wrong. */
-export function withWrongShares(word: ThresholdMessage, victims: readonly number[]): Dealing {
+export function withWrongShares(
+  word: ThresholdMessage,
+  victims: readonly number[],
+  random: (count: number) => Uint8Array = randomBytes,
+): Dealing {
   const { body } = word;
   assert.ok(body.kind === "deals");
   const isVictim = (i: number): boolean => victims.includes(i + 1);
   const spoiled = body.shares.map((one, i) =>
-    isVictim(i) ? { ...one, ciphertext: randomBytes(32) } : one,
+    isVictim(i) ? { ...one, ciphertext: random(32) } : one,
   );
   if (body.encryption === undefined) return { ...body, shares: spoiled };
   // The proofs of possession cover all ciphertexts, so the liar deals again, and keeps its ephemeral keys.
   const { recipients } = body.encryption;
   const context = dealingContext(word, body.to);
-  const ephemerals = recipients.map(() => randomScalar(randomBytes));
+  const ephemerals = recipients.map(() => randomScalar(random));
   const holders = { keys: recipients, threshold: body.coefficients.length };
-  const options = { holders, context, random: randomBytes, labelsProofs: isLabelled(body.proof) };
+  const options = { holders, context, random, labelsProofs: isLabelled(body.proof) };
   const right = encryptShares(secretOf(body), ephemerals, options);
   const shares = right.shares.map((one, i) =>
-    isVictim(i) ? { ...one, ciphertext: randomBytes(32) } : one,
+    isVictim(i) ? { ...one, ciphertext: random(32) } : one,
   );
   return { ...body, ...provePossession({ ...right, shares }, ephemerals, options) };
 }

@@ -11,7 +11,7 @@ import {
 } from "../../../../src/core/mirror/index.ts";
 import { put, type Scenario, type ScriptedWorld, soleWriter } from "./scripted-world.ts";
 
-const sealedTree = "tree~0123abcd";
+export const sealedTree = "tree~0123abcd";
 const deletion: Change = { path: "0", leaf: undefined, expect: "anything" };
 export const embargoMs = 3_600_000;
 

@@ -13,7 +13,7 @@ import {
 import { importKey } from "./threshold-keys.ts";
 
 /** Orders a grant that one administrator has signed. */
-function policy(
+export function policy(
   world: ScriptedWorld,
   grant: { publisher: PublicKey; trees: readonly string[]; nonce?: Uint8Array },
 ): void {
@@ -23,7 +23,7 @@ function policy(
   world.send(world.message("policy", signPolicy({ ...by, name: "k", ...grant }, signer).wire));
 }
 
-const firstWriter = ({ network }: ScriptedWorld): PublicKey =>
+export const firstWriter = ({ network }: ScriptedWorld): PublicKey =>
   defined(network.writers[0], "a writer").nodeKey;
 
 export const governanceScenarios: Readonly<Record<string, Scenario>> = {

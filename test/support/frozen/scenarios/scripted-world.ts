@@ -1,21 +1,29 @@
 import assert from "node:assert/strict";
-import { type Digest, defined, type PublicKey } from "../../../../src/core/base/index.ts";
+import {
+  type Digest,
+  defined,
+  type hasRule,
+  type PublicKey,
+} from "../../../../src/core/base/index.ts";
 import type { CommitteeChange } from "../../../../src/core/committee/index.ts";
 import { sha256Text } from "../../../../src/core/crypto/index.ts";
 import {
   type Change,
   changesDigest,
+  decodeOutcome,
   EncodedChanges,
   encodeChanges,
   encodeHeld,
   encodeTimeUp,
   type messageKinds,
   type OrderedMessage,
+  type OutcomeCode,
   type SignedUpdate,
   type StageLink,
   signApproval,
   signChange,
   signUpdate,
+  stateKeys,
   type UpdateRecord,
   voteIdOf,
 } from "../../../../src/core/mirror/index.ts";
@@ -29,6 +37,12 @@ export interface Scenario {
   /** Set if release 0.1.0 cannot execute it even in a network without the dated rules. */
   readonly needs020?: true;
   play(world: ScriptedWorld): void;
+}
+
+/** A scenario for behaviour that no rule distinguishes. It runs in every protocol version that has the feature. */
+export interface FeatureScenario extends Scenario {
+  /** The rule that introduced the feature, unless version 1 has it. */
+  readonly since?: Parameters<typeof hasRule>[0];
 }
 
 export const soleWriter: GenesisChoice = { faults: faultsOf(1) };
@@ -162,6 +176,13 @@ export class ScriptedWorld extends FuzzWorld {
     this.submit(made);
     this.vote(made);
     return made;
+  }
+
+  /** Asserts how an update, a change or a notice has ended; `undefined` if it is pending or was ignored. */
+  expect(outcome: OutcomeCode | undefined, { id }: { readonly id: Digest }): void {
+    const stored = this.host.get(stateKeys.update(id));
+    const record = stored && decodeOutcome(stored);
+    assert.equal(record?.ok ? record.value.outcome : undefined, outcome);
   }
 
   /** Orders the approval of `ben`. */

@@ -51,21 +51,25 @@ import {
 
 // Holders have indexes from 1, and authors from 0.
 
-const keyOf = ({ state }: ScriptedWorld) => defined(state.thresholdKeys.get("k"), "the key");
-const blockKeyOf = ({ dice, network }: ScriptedWorld, index: number): Key =>
+export const keyOf = ({ state }: ScriptedWorld) => defined(state.thresholdKeys.get("k"), "the key");
+export const blockKeyOf = ({ dice, network }: ScriptedWorld, index: number): Key =>
   defined(dice.keys.get(network.writers[index - 1]?.blockKey as PublicKey), "a block key");
-const recipientsOf = ({ state, network: { configuration } }: ScriptedWorld) =>
+export const recipientsOf = ({ state, network: { configuration } }: ScriptedWorld) =>
   announcedRecipients({ shareKeys: state.shareKeys, configuration }, "dkg");
 const indexes = (first: number, last: number): readonly number[] =>
   Array.from({ length: last - first + 1 }, (_, i) => first + i);
 
-function senderOf(world: ScriptedWorld, index: number) {
+export function senderOf(world: ScriptedWorld, index: number) {
   const { changeId, round } = keyOf(world);
   return { key: "k", changeId, round, epoch: world.network.epoch, index };
 }
 
 /** A message of a current writer about the key `k`, in its own block. */
-function from(world: ScriptedWorld, index: number, body: ThresholdMessageBody): OrderedMessage {
+export function from(
+  world: ScriptedWorld,
+  index: number,
+  body: ThresholdMessageBody,
+): OrderedMessage {
   const { signer } = blockKeyOf(world, index);
   const wire = signThresholdMessage(
     { ...senderOf(world, index), body },
@@ -92,14 +96,19 @@ export function importKey(world: ScriptedWorld, name: string): PublicKey {
   return publicKey;
 }
 
-/** Has these writers confirm the dealings of the open session, and waits until that suffices. */
-function confirm(world: ScriptedWorld, writers: readonly number[]): void {
+/** The confirmations of these writers for the dealings of the open session. */
+export function confirmations(world: ScriptedWorld, writers: readonly number[]): OrderedMessage[] {
   const { dealings } = decodeSession(defined(world.host.get(stateKeys.dkgSession("k")), "one"));
   const body: ThresholdMessageBody =
     world.state.protocol === 1
       ? { kind: "agrees", dealers: [...dealings.keys()] }
       : { kind: "confirms", transcript: transcriptDigest(dealings) };
-  world.send(...writers.map((index) => from(world, index, body)));
+  return writers.map((index) => from(world, index, body));
+}
+
+/** Has these writers confirm the dealings of the open session, and waits until that suffices. */
+export function confirm(world: ScriptedWorld, writers: readonly number[]): void {
+  world.send(...confirmations(world, writers));
   world.wait(600_000);
 }
 
@@ -147,7 +156,7 @@ function paddedShares(world: ScriptedWorld, writers: readonly number[]): Ordered
 }
 
 /** A dealing whose polynomial has `coefficient` in all terms but the constant one. */
-function dealing(world: ScriptedWorld, index: number, coefficient: bigint): OrderedMessage {
+export function dealing(world: ScriptedWorld, index: number, coefficient: bigint): OrderedMessage {
   const { configuration: to, quorum, writers } = world.network;
   const { current } = readSharings("k", world.host);
   const secret = current && decryptShare(current, { index, key: blockKeyOf(world, index) });

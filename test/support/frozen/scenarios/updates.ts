@@ -12,7 +12,7 @@ import { split } from "../../mirror/execution-fuzz/accusers.ts";
 import { refound } from "../../mirror/execution-fuzz/administrators.ts";
 import { put, type Scenario, type ScriptedWorld, soleWriter } from "./scripted-world.ts";
 
-const stagingTree = "tree~s0000000";
+export const stagingTree = "tree~s0000000";
 const source = { kind: "http", url: "http://example.org/", observers: 1 };
 
 /** Orders an administrator's notice about the content of {@link put}. Returns its number. */

@@ -40,7 +40,8 @@ export function joinRequest(world: FuzzWorld): JoinRequest {
 const anyWriter = ({ dice, network }: FuzzWorld): PublicKey =>
   dice.oneOf(...network.writers).nodeKey;
 
-function pardonOf({ dice, host }: FuzzWorld): Record<"reason", string> & {
+/** The pardon of a convicted host, if there is one. */
+export function pardonOf({ dice, host }: FuzzWorld): Record<"reason", string> & {
   readonly culprit: PublicKey;
   readonly evidence: Digest;
 } {

@@ -24,6 +24,9 @@ import {
 } from "../../../../src/core/mirror/index.ts";
 import type { FuzzWorld } from "./world.ts";
 
+/** The most updates that `encodeHeld` takes. */
+const votesPerMessageMax = 1024;
+
 /** A message by a present writer; by any of them unless `author` is given. */
 export function messageOf(
   { dice, network }: FuzzWorld,
@@ -70,7 +73,8 @@ export class Writers {
     this.#nodeKeys.add(nodeKey);
     const say = (...what: Parameters<typeof messageOf>[1]) => messageOf(world, what, author);
     const lacking = [...state.pending.values()].filter(({ heldBy }) => !heldBy.has(author));
-    if (lacking.length > 0) yield say("held", encodeHeld(lacking.map(({ id }) => id)));
+    if (lacking.length > 0)
+      yield say("held", encodeHeld(lacking.slice(0, votesPerMessageMax).map(({ id }) => id)));
     if (hasRule("shareKeys", state) && !state.shareKeys.has(block.publicKey))
       yield say("shareKeys", announceShareKeys(block, group));
     if (membership.endingMs !== undefined && !membership.keys.has(nodeKey)) {
