@@ -22,11 +22,22 @@ import {
   type GenesisChoice,
 } from "../mirror/execution-fuzz/world.ts";
 import type { History } from "./history.ts";
+import { administrationFeatures } from "./scenarios/administration.ts";
+import { admissionFeatures, evictionScenario } from "./scenarios/admission.ts";
 import { embargoScenarios } from "./scenarios/embargoes.ts";
 import { evidenceScenarios } from "./scenarios/evidence.ts";
 import { governanceScenarios } from "./scenarios/governance.ts";
-import { type Scenario, ScriptedWorld, withShares } from "./scenarios/scripted-world.ts";
+import { keyFaultFeatures } from "./scenarios/key-faults.ts";
+import { publishingFeatures } from "./scenarios/publishing.ts";
+import {
+  type FeatureScenario,
+  type Scenario,
+  ScriptedWorld,
+  withShares,
+} from "./scenarios/scripted-world.ts";
+import { takedownFeatures } from "./scenarios/takedowns.ts";
 import { thresholdKeyScenarios } from "./scenarios/threshold-keys.ts";
+import { treeFeatures } from "./scenarios/trees.ts";
 import { updateScenarios } from "./scenarios/updates.ts";
 import { upgradeScenario } from "./scenarios/upgrades.ts";
 
@@ -47,6 +58,17 @@ const scenarios = {
   ...embargoScenarios,
   ...thresholdKeyScenarios,
 };
+
+const features = {
+  ...treeFeatures,
+  ...publishingFeatures,
+  ...admissionFeatures,
+  ...takedownFeatures,
+  ...administrationFeatures,
+  ...keyFaultFeatures,
+};
+
+const versions = Array.from({ length: protocolVersions.newest }, (_, i) => i + 1);
 
 const beforeFlagDayMs = flagDayMs - 1e10;
 
@@ -88,6 +110,28 @@ function ruleHistories([name, scenario]: readonly [string, Scenario]): readonly 
   let protocol: number = protocolVersions.newest;
   while (hasRule(rule, { protocol: protocol - 1 })) protocol--;
   return [at(protocol - 1), at(protocol)];
+}
+
+/** The histories of a feature: one in each version that has it. */
+function featureHistories([name, scenario]: readonly [
+  string,
+  FeatureScenario,
+]): readonly NamedHistory[] {
+  return versions
+    .filter((protocol) => scenario.since === undefined || hasRule(scenario.since, { protocol }))
+    .map((protocol) => scripted(`${protocol}/${name}`, scenario, genesisAt(protocol)));
+}
+
+/** An eviction takes thousands of signed updates. So versions 2 to 4, which one release added, share a history. */
+function evictionHistories(): readonly NamedHistory[] {
+  const upgrading = (first: number, last: number) =>
+    scripted(`${last}/eviction-long`, evictionScenario(last), genesisAt(first));
+  const later = versions.filter((protocol) => protocol > 4);
+  return [
+    upgrading(1, 1),
+    upgrading(2, 4),
+    ...later.map((protocol) => upgrading(protocol, protocol)),
+  ];
 }
 
 /** Orders no change of the kinds in `omitted`, for which the releases of its protocol version compute different logs. */
@@ -150,5 +194,7 @@ function versionHistories(protocol: number): readonly NamedHistory[] {
 /** All histories, also those of protocol versions that no release has yet. */
 export const histories: readonly NamedHistory[] = [
   ...Object.entries(scenarios).flatMap(ruleHistories),
-  ...Array.from({ length: protocolVersions.newest }, (_, i) => versionHistories(i + 1)).flat(),
+  ...Object.entries(features).flatMap(featureHistories),
+  ...evictionHistories(),
+  ...versions.flatMap(versionHistories),
 ];
