@@ -3,7 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { currentEngine } from "../../support/frozen/engine.ts";
 import { histories } from "../../support/frozen/histories.ts";
-import { isLong, readIndex, readRecording, versionOf } from "../../support/frozen/recordings.ts";
+import {
+  isLong,
+  readIndex,
+  readRecording,
+  storedRecordings,
+  versionOf,
+} from "../../support/frozen/recordings.ts";
 import { recorderOf, releases } from "../../support/frozen/releases.ts";
 import { firstDifference } from "../../support/frozen/replay.ts";
 import { newestReleasedProtocol } from "../../support/protocol-rules.ts";
@@ -19,6 +25,15 @@ test("every released protocol version has its recordings, by the first release t
     const command = `node scripts/record-execution.mjs ${recorder}`;
     assert.equal(index.get(history.name)?.[0], recorder, `${history.name}: run ${command}`);
   }
+});
+
+test("the files and the index have exactly the histories that the generators define", () => {
+  const expected = histories
+    .map(({ name }) => name)
+    .filter((name) => versionOf(name) <= released)
+    .sort();
+  assert.deepEqual([...index.keys()].sort(), expected);
+  assert.deepEqual(storedRecordings().toSorted(), expected);
 });
 
 test("every later release has confirmed each recording", () => {

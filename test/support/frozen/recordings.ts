@@ -1,6 +1,6 @@
 // The recordings in test/frozen. Each is named `VERSION/NAME`, after the newest protocol version in its history.
 
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { brotliCompressSync, brotliDecompressSync } from "node:zlib";
@@ -8,7 +8,8 @@ import type { Recording } from "./history.ts";
 
 const directory = fileURLToPath(new URL("../../../../test/frozen/", import.meta.url));
 const indexFile = `${directory}index.txt`;
-const fileOf = (name: string): string => `${directory}${name}.json.br`;
+const extension = ".json.br";
+const fileOf = (name: string): string => `${directory}${name}${extension}`;
 
 /** For each recording, the release that computed its fingerprints, and then those that computed the same. */
 export type RecordingIndex = ReadonlyMap<string, readonly string[]>;
@@ -21,6 +22,13 @@ export function readIndex(): RecordingIndex {
 export function writeIndex(index: RecordingIndex): void {
   const lines = [...index].map(([name, releases]) => `${name} ${releases.join(" ")}\n`);
   writeFileSync(indexFile, lines.sort().join(""));
+}
+
+/** The names of the recordings that have a file, whether or not the index lists them. */
+export function storedRecordings(): readonly string[] {
+  return readdirSync(directory, { recursive: true, encoding: "utf8" })
+    .filter((path) => path.endsWith(extension))
+    .map((path) => path.slice(0, -extension.length));
 }
 
 /** The newest protocol version in the history of a recording. */
