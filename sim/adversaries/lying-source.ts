@@ -1,8 +1,4 @@
-import {
-  commitsEndpoint,
-  snapshotOfferEndpoint,
-  snapshotPieceEndpoint,
-} from "../../src/app/shared/api/index.ts";
+import { commitsEndpoint, snapshotPieceEndpoint } from "../../src/app/shared/api/index.ts";
 import type { Prng } from "../../src/core/base/index.ts";
 import { encodeProgress } from "../../src/core/broadcast/index.ts";
 import type { HttpReply, HttpRequest, HttpServer } from "../kernel/http.ts";
@@ -65,22 +61,17 @@ const tactics: Readonly<Record<string, (occasion: Occasion) => Promise<HttpReply
     altered(truth(), (body) => ({ body: body.subarray(0, random.below(body.length + 1)) })),
 };
 
-/** Returns a function that chooses the tactic of a source that is honest, except on one route from some request on. */
-function oneRouteStaller(random: Prng): (victim: string, route: string) => string {
-  const plans = new Map<string, { route: string; tactic: string; honestCount: number }>();
+/** Chooses the tactic of a source that is honest until its victim depends on it for a download. */
+function downloadStaller(random: Prng): (victim: string, route: string) => string {
+  const honestCounts = new Map<string, number>();
   return (victim, route) => {
-    const plan = plans.get(victim) ?? {
-      route: pick(random, [
-        commitsEndpoint,
-        snapshotOfferEndpoint,
-        snapshotPieceEndpoint,
-        snapshotPieceEndpoint,
-      ]).route,
-      tactic: pick(random, ["trickling", "trickling", "crawling", "silent"]),
-      honestCount: random.below(4),
-    };
-    plans.set(victim, plan);
-    return route === plan.route && plan.honestCount-- <= 0 ? plan.tactic : "honest";
+    const key = `${victim} ${route}`;
+    const left = honestCounts.get(key) ?? random.below(route === commitsEndpoint.route ? 30 : 3);
+    honestCounts.set(key, left - 1);
+    const isDownload = route === commitsEndpoint.route || route === snapshotPieceEndpoint.route;
+    return isDownload && left <= 0
+      ? pick(random, ["trickling", "trickling", "crawling"])
+      : "honest";
   };
 }
 
@@ -89,7 +80,7 @@ export const sourceTactics: readonly string[] = Object.keys(tactics).slice(1);
 
 /**
  * Returns what makes a server dishonest. It may keep one tactic forever, keep one for each victim and route, or change
- * with every request. It may also stall on one route only, after it has won its victim's trust on the others. `only`
+ * with every request. It may also be honest at first, and stall in a download. `only`
  * fixes the tactic.
  */
 export function lyingSource(
@@ -98,12 +89,12 @@ export function lyingSource(
 ): (honest: HttpServer) => HttpServer {
   const { random, positionsOf, onLie } = context;
   const rewriter = new Rewriter(random);
-  const scope = pick(random, ["always", "one route", "victim and route", "request"]);
+  const scope = pick(random, ["always", "downloads", "victim and route", "request"]);
   const chosen = new Map<string, string>();
   const firstBodies = new Map<string, Uint8Array>();
-  const stallingTactic = oneRouteStaller(random);
+  const stallingTactic = downloadStaller(random);
   const tacticFor = ({ from, route }: HttpRequest): string => {
-    if (scope === "one route" && only === undefined) return stallingTactic(from, route);
+    if (scope === "downloads" && only === undefined) return stallingTactic(from, route);
     const key = scope === "always" ? "" : `${from} ${route}`;
     const drawn = pick(random, scope === "always" ? sourceTactics : Object.keys(tactics));
     const name = only ?? (scope === "request" ? drawn : (chosen.get(key) ?? drawn));

@@ -118,7 +118,7 @@ export const syncMutants = [
   // ── the gates ──
   {
     file: "app/host/sync/follow-response.js",
-    find: "Buffer.from(new Uint8Array(value).buffer)",
+    find: "detached(value ?? null)",
     put: "value",
     says: "sync: an accepted batch keeps its whole response in memory",
     test: "app/sync/commit-gate",

@@ -108,7 +108,7 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     await sleep(60_000);
     await signsAgain(world, "w3");
   },
-  /** Only w3 keeps the past, and returns late. r0 restarts as soon as it has the old batches. */
+  /** Only w3 keeps the past, and returns late. Both restart as soon as r0 has the old batches. */
   async lateHistory(world) {
     const keepAll = (home: string) =>
       editConfig(home, { retain: { history: "all", heights: "all" } });
@@ -133,9 +133,14 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     }
     await simulated.terminate?.("r0");
     await stop(world, "r0");
+    await stop(world, "w3");
     await start(world, "r0");
-    await sleep(30_000);
-    assert.equal(await hasList(), true);
+    await sleep(100_000);
+    await start(world, "w3");
+    for (let s = 0; !(await hasList()); s += 10) {
+      assert.ok(s < 900, "the old change list arrives");
+      await sleep(10_000);
+    }
     await stop(world, "r0");
   },
   async soleSource(world) {

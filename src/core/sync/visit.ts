@@ -132,10 +132,10 @@ function snapshotItem(
   return pieces.length > 0 ? { kind, pieces } : undefined;
 }
 
-/** A host that does not advance may be in a group that has split. A refusal only makes it look before its lease is stale. */
+/** A host that does not advance may be in a group that has split. A useless response only makes it look earlier. */
 function wantsSplits(visit: Visit, { position, standing }: VisitContext): boolean {
   if (position.awaitsSplit) return true;
   const batches = visit.outcomes.get("batches")?.kind;
   if (hasProgress(visit) || batches === "checkpoint" || batches === "overtaken") return false;
-  return standing === "stale" || batches === "refused";
+  return standing === "stale" || batches === "refused" || batches === "invalid";
 }

@@ -2,8 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { epochSpans } from "../../../src/app/host/store/epochs/epoch-end.ts";
+import { followedEpoch } from "../../../src/app/host/sync/follow-response.ts";
 import { HistoryGate } from "../../../src/app/host/sync/history-gate.ts";
 import { defined } from "../../../src/core/base/index.ts";
+import type { Network } from "../../../src/core/committee/index.ts";
 import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sync/second-epoch.ts";
 
 /** A host that started from the snapshot of epoch 1, and lacks all batches before it. */
@@ -43,4 +45,12 @@ test("overlapping responses count for their new part", async () => {
     [kinds, store.past.until],
     [["new", "overtaken", "new", "overtaken"], undefined],
   );
+});
+
+test("a request for batches from before a split names the last epoch of their own group", () => {
+  const after = (network: Network, group: string, epoch: number) =>
+    ({ group, epoch, parent: { network } }) as Network;
+  const first = { group: "old", epoch: 0 } as Network;
+  const newest = after(after(after(first, "old", 1), "old", 2), "new", 0);
+  assert.deepEqual(followedEpoch(first, newest), { group: "old", epoch: 0, known: 2 });
 });

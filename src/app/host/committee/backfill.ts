@@ -11,8 +11,11 @@ import type { Log } from "../telemetry/index.ts";
 
 /** Interval at which the backfill checks whether what it waits for has arrived, milliseconds. */
 const pollEveryMs = 500;
-/** Backoff between requests for directories that only an unresponsive source may still have. */
+/** Backoff between requests for what only an unresponsive source may still have. */
 const retryMs = { firstMs: 1000, maxMs: 3_600_000 };
+
+/** A source that returns with the old batches may also have the change lists and files that no other had. */
+type NextPass = "done" | "after a backoff" | "after the batches";
 
 interface BackfillDeps {
   readonly network: Network;
@@ -63,7 +66,7 @@ export class Backfill implements Service {
   }
 
   async #run(): Promise<void> {
-    const { archive, config, content, tasks, store } = this.#deps;
+    const { archive, config, content, store } = this.#deps;
     const stored = store.state.get(stateKeys.firstHeight);
     if (stored !== undefined || store.past.until !== undefined) store.past.lacksContent = true;
     const directoriesFrom = config.retain.heights === "all" ? archive.directoriesFrom : 0;
@@ -71,50 +74,57 @@ export class Backfill implements Service {
     const height = stored === undefined ? directoriesFrom : readBigEndian(stored);
     // The newest content comes first. Later heights arrive through normal replication.
     await this.#until(() => content.height >= height);
+    this.wantsHistory = store.past.lacksContent && config.retain.history === "all";
+    if (!this.wantsHistory && !this.#isStopped) store.past.markComplete();
+    await this.#until(() => !store.past.isBackfilling);
+    await this.#repeatPasses(height);
+  }
+
+  async #repeatPasses(height: number): Promise<void> {
+    const { tasks, store } = this.#deps;
+    const backoff = new Backoff(retryMs);
     while (!this.#isStopped) {
-      await tasks.run("fetch the past", () => this.#fetchPast(height));
-      if (!store.past.lacksContent) return;
-      // A source that returns with the old batches may also have the change lists and files that no other had.
-      await this.#pause(pollEveryMs);
-      await this.#until(() => store.past.until === undefined);
+      let next = "done" as NextPass;
+      const startedMs = performance.now();
+      await tasks.run("fetch the past", async () => {
+        next = await this.#fetchPast(height);
+      });
+      if (next === "done" || this.#isStopped) return;
+      if (next === "after the batches") await this.#until(() => store.past.until === undefined);
+      else await this.#pauseAfter(performance.now() - startedMs, backoff);
     }
+  }
+
+  /** A pass walks the retained trees, so a large host must not repeat it at once. */
+  #pauseAfter(passMs: number, backoff: Backoff): Promise<void> {
+    const delayMs = Math.round(backoff.next() + 4 * passMs);
+    this.#deps.log.info(
+      { retryMs: delayMs },
+      "a source that may have more of the past does not respond",
+    );
+    return this.#pause(delayMs);
   }
 
   async #until(holds: () => boolean): Promise<void> {
     while (!holds() && !this.#isStopped) await this.#pause(pollEveryMs);
   }
 
-  async #fetchPast(height: number): Promise<void> {
-    const { archive, config, fetcher, network, store, takedowns } = this.#deps;
-    const { past, blobs } = store;
-    this.wantsHistory = past.lacksContent && config.retain.history === "all";
-    if (!this.wantsHistory) past.markComplete();
-    await this.#until(() => !past.isBackfilling);
-    const isFinal = past.until === undefined;
+  async #fetchPast(height: number): Promise<NextPass> {
+    const { content, fetcher, network, store, isWriter, log } = this.#deps;
+    const hasBatches = store.past.until === undefined;
     // The transparency log had this size when the current epoch began.
-    const size = network.parent?.at.size ?? 0;
-    if (this.wantsHistory && !this.#isStopped)
-      await backfillChangeLists({ archive, fetcher, takedowns, blobs }, size);
-    await this.#fetchRetained(height, () => !isFinal && past.until === undefined);
-    if (isFinal && !this.#isStopped && !fetcher.isStopped) past.lacksContent = false;
-  }
-
-  /** Tries again for as long as a source that may have more does not respond, unless a new pass is due. */
-  async #fetchRetained(height: number, isOutdated: () => boolean): Promise<void> {
-    const { content, fetcher, store, isWriter, log } = this.#deps;
-    const backoff = new Backoff(retryMs);
-    while (!this.#isStopped && !isOutdated()) {
-      const startedMs = performance.now();
-      const { directories } = await content.fetchRetained(this.#stop.signal);
-      if (this.#isStopped || fetcher.isStopped) return;
-      if (directories !== "none-responded" || isWriter)
-        store.state.write([[stateKeys.firstHeight, undefined]]);
-      if (["complete", "all-responded"].includes(directories))
-        return log.info({ height }, "everything that is kept of the past is here");
-      // An attempt walks the retained trees, so a large host must not repeat it at once.
-      const delayMs = Math.round(backoff.next() + 4 * (performance.now() - startedMs));
-      log.info({ retryMs: delayMs }, "a source that may have more of the past does not respond");
-      await this.#pause(delayMs);
-    }
+    const size = this.wantsHistory ? (network.parent?.at.size ?? 0) : 0;
+    const hasLists = await backfillChangeLists({ ...this.#deps, blobs: store.blobs }, size);
+    if (this.#isStopped) return "done";
+    const { directories } = await content.fetchRetained(this.#stop.signal);
+    if (this.#isStopped || fetcher.isStopped) return "done";
+    if (directories !== "none-responded" || isWriter)
+      store.state.write([[stateKeys.firstHeight, undefined]]);
+    // The source of the old batches keeps their lists too.
+    if (!["complete", "all-responded"].includes(directories) || (hasBatches && !hasLists))
+      return "after a backoff";
+    log.info({ height }, "everything that is kept of the past is here");
+    store.past.lacksContent = !hasBatches;
+    return hasBatches ? "done" : "after the batches";
   }
 }

@@ -21,22 +21,28 @@ interface LoggedList extends ChangesRef {
 
 /**
  * Fetches the missing change lists that the first `size` leaves of the transparency log reference, as far as other
- * hosts have them. Followers need them to execute past batches.
+ * hosts have them. Followers need them to execute past batches. Returns whether all that execution has applied are stored.
  */
-export async function backfillChangeLists(deps: BackfillDeps, size: number): Promise<void> {
-  const { archive, fetcher } = deps;
+export async function backfillChangeLists(deps: BackfillDeps, size: number): Promise<boolean> {
+  const { archive, blobs, fetcher } = deps;
   let missing = new Map<Digest, number>();
+  let applied: Digest[] = [];
+  let isComplete = true;
+  const fetchBatch = async (): Promise<void> => {
+    await fetcher.fetchAvailable(missing, { isFinal: true });
+    isComplete &&= applied.every((digest) => blobs.has(digest));
+    [missing, applied] = [new Map(), []];
+  };
   for (let index = 0; index < size && !fetcher.isStopped; index++) {
     if (index % stepsPerYield === stepsPerYield - 1) await setImmediate();
     const list = changeListAt(archive, index);
     if (list === undefined || !isFetched(list, deps)) continue;
-    if (!fitsBatch(missing, list)) {
-      await fetcher.fetchAvailable(missing, { isFinal: true });
-      missing = new Map();
-    }
+    if (!fitsBatch(missing, list)) await fetchBatch();
     missing.set(list.digest, list.bytes);
+    if (list.isVerified) applied.push(list.digest);
   }
-  await fetcher.fetchAvailable(missing, { isFinal: true });
+  await fetchBatch();
+  return isComplete && !fetcher.isStopped;
 }
 
 /** A blob that the store refuses would fail its whole batch. A list that execution has applied is never refused. */

@@ -1,7 +1,7 @@
 import { ok, type Result } from "../../../core/base/index.ts";
 import { isAhead, type Progress } from "../../../core/broadcast/index.ts";
 import { read } from "../../../core/codec/index.ts";
-import { lineageOf, type Network } from "../../../core/committee/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
 import {
   FollowerHost,
   type FollowerInput,
@@ -11,7 +11,7 @@ import {
 import type { Outcome } from "../../../core/sync/index.ts";
 import type { FollowedEpoch } from "../../shared/api/index.ts";
 import { isSameGroupEpoch } from "../store/index.ts";
-import { followResponseShape } from "./follow-response.ts";
+import { followedEpoch, followResponseShape } from "./follow-response.ts";
 import type { Heads } from "./heads.ts";
 
 type Processed = Extract<HostEffect, { type: "commits-processed" }>;
@@ -77,10 +77,8 @@ export class CommitGate {
 
   get position(): CommitsPosition {
     const { network, newest } = this.#deps;
-    const { group, epoch } = network;
-    const known = lineageOf(newest).findLast((one) => one.group === group)?.epoch ?? epoch;
     const { commit: after, size, leaseS: lease } = this.progress;
-    return { after, size, lease, group, epoch, known };
+    return { after, size, lease, ...followedEpoch(network, newest) };
   }
 
   /**

@@ -5,7 +5,7 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import type { Outcome } from "../../../core/sync/index.ts";
 import type { FollowedEpoch } from "../../shared/api/index.ts";
 import type { HostStore } from "../store/index.ts";
-import { followResponseShape } from "./follow-response.ts";
+import { followedEpoch, followResponseShape } from "./follow-response.ts";
 
 /** The position from which a host requests old batches. */
 export type HistoryPosition = FollowedEpoch & { readonly after: number };
@@ -39,8 +39,7 @@ export class HistoryGate {
     if (after === undefined) return undefined;
     while (after < this.#end && batches.has(after + 1)) after++;
     if (after >= this.#end) return void past.markComplete();
-    const { group, epoch } = this.#networkAfter(after);
-    return { after, group, epoch, known: this.#epochs.at(-1)?.epoch ?? epoch };
+    return { after, ...followedEpoch(this.#networkAfter(after), this.#epochs.at(-1) as Network) };
   }
 
   /** The network that accepted the batch after `after`. */

@@ -172,9 +172,9 @@ function install(snapshot: OfferedSnapshot, context: RequestContext): Promise<Re
 
 async function fetchSplits({ get, whenOpen, verifier }: RequestContext): Promise<Result<Outcome>> {
   const documents = await get(splitDocumentsEndpoint, {});
-  const { network, role } = await whenOpen();
+  const { newest, role } = await whenOpen();
   const groups = documents.flatMap((document) => {
-    const group = readGroup(document, { network, verifier });
+    const group = readGroup(document, { network: newest, verifier });
     return group.ok ? [group.value] : [];
   });
   role.onSplits?.(groups);

@@ -300,7 +300,7 @@ export class Reader implements Role, SyncRole, Service {
   }
 
   onSplits(groups: readonly SplitGroup[]): void {
-    const { writers } = this.#storage.network;
+    const { writers } = this.#storage.newest;
     for (const { group, members, wire } of groups) {
       rememberSplit(this.#storage, wire);
       const names = members.map((author) => writers[author]?.name);
