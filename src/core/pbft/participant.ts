@@ -100,6 +100,7 @@ export class PbftParticipant implements Consensus {
     this.#synchroniser = new BlockSynchroniser(random, recordKey, {
       graceMs: () => Math.max(graceMs, deps.onItsWayMs?.() ?? 0),
       retryMs,
+      windowSize: 1,
     });
     const { author: self, sign, verifier, records, guard, logsCertificates = false } = deps;
     const agreementDeps = { config, self, sign, verifier, records, guard, logsCertificates };
@@ -221,6 +222,7 @@ export class PbftParticipant implements Consensus {
       case "peer-down":
       case "peer-refused":
         this.#time.forget(input.peer);
+        this.#synchroniser.forget(input.peer);
         return void this.#peers.delete(input.peer);
       case "message":
         return this.#onFrame(input.peer, input.frame, nowMs);
@@ -349,6 +351,7 @@ export class PbftParticipant implements Consensus {
     // Check before the vote is stored, because a stored vote of this host counts as remembered.
     if ("vote" in message)
       this.#detectAmnesia(ownVote(message.vote, this.#deps.author, this.#verifyContext));
+    if (message.type === "records") this.#synchroniser.settleRequest(peer);
     switch (message.type) {
       case "hello":
         return hasHandshake ? { code: "SECOND_HELLO" } : this.#onHello(peer, message);

@@ -48,7 +48,11 @@ function proposal(): PbftMessage {
 }
 
 /** Sends writer 1 a message of writer 0. Returns the times in milliseconds of its requests or reports of a lag, over ten seconds. */
-function askedMs(type: "fetch" | "lag", said: readonly PbftMessage[], onItsWayMs = 0): number[] {
+function askedMs(
+  type: "fetch" | "lag",
+  said: readonly PbftMessage[],
+  { onItsWayMs = 0, responds = true } = {},
+): number[] {
   const writer = network.consensus.participant({
     author: Author(1),
     sign: signOf("w1"),
@@ -71,12 +75,24 @@ function askedMs(type: "fetch" | "lag", said: readonly PbftMessage[], onItsWayMs
       return (message?.ok === true ? message.value.type : one.type) === type;
     });
   const times = Array.from({ length: 1000 }, (_, i) => 10 * i);
-  return times.filter((ms) => asks(writer.look(config.startMs + ms)));
+  return times.filter((ms) => {
+    const hasAsked = asks(writer.look(config.startMs + ms));
+    const frame = encodePbftMessage({ type: "records", wires: [] });
+    if (hasAsked && responds) writer.step({ type: "message", peer, frame }, config.startMs + ms);
+    return hasAsked;
+  });
 }
 
 test("a missing record is requested once it cannot be on its way, and then with a backoff", () => {
   assert.deepEqual(askedMs("fetch", [helloWith(0), proposal()]), [50, 300, 800, 1800, 3800, 7800]);
-  assert.equal(askedMs("fetch", [helloWith(0), proposal()], 400)[0], 400);
+  assert.equal(askedMs("fetch", [helloWith(0), proposal()], { onItsWayMs: 400 })[0], 400);
+});
+
+test("a peer whose response may still be on a slow line is asked again only after a timeout", () => {
+  assert.deepEqual(
+    askedMs("fetch", [helloWith(0), proposal()], { responds: false }),
+    [50, 2050, 6050],
+  );
 });
 
 test("a writer reports a lag behind one peer, which may be honest, but ever more rarely", () => {
