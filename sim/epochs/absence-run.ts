@@ -20,6 +20,8 @@ export class AbsenceRun {
   readonly #absent: EpochHost;
   /** Hosts that have not started yet. */
   readonly #spare: EpochHost[];
+  /** Whether the others cannot go on until the absent writer returns. With the faulty ones, more than f are missing. */
+  #isNeeded = false;
 
   constructor(seed: number, consensus: ConsensusName, protocol: number) {
     this.#random = new Prng(seed ^ 0xab5e);
@@ -78,6 +80,7 @@ export class AbsenceRun {
       meanwhile: () => this.#runWithout(),
     });
     if (failure !== undefined) world.failed.push(failure);
+    this.#isNeeded = false;
     // If the faulty writers are mute now, the others order nothing without the one that has returned.
     await this.#sendMessages(5);
   }
@@ -97,12 +100,15 @@ export class AbsenceRun {
     makeFaulty(this.world, host, { fate: "voting", onLie });
   }
 
+  get #goesOn(): boolean {
+    return this.world.failed.length === 0 && !this.#isNeeded;
+  }
+
   async #passEpochs(): Promise<void> {
-    const { world } = this;
     const known = this.#otherMembers.filter(({ isHonest }) => isHonest);
     const isTurnover = known.length < 5 && this.#draw("no honest founder stays", 0.2);
     const epochs = isTurnover ? known.length : this.#pick([0, 0, 1, 2, 3]);
-    for (let i = 0; i < epochs && world.failed.length === 0; i++) {
+    for (let i = 0; i < epochs && this.#goesOn; i++) {
       await this.#sendLoad(100_000 << this.#random.below(3));
       const isReplaced = isTurnover || this.#draw("a writer is replaced", 0.3);
       await this.#changeEpoch(isReplaced ? known.shift() : undefined);
@@ -112,10 +118,9 @@ export class AbsenceRun {
   async #runWithout(): Promise<void> {
     const { world } = this;
     await this.#passEpochs();
-    const mayRefound =
-      this.#absent.role === "reader" && world.epochs > 0 && world.failed.length === 0;
+    const mayRefound = this.#absent.role === "reader" && world.epochs > 0 && this.#goesOn;
     if (mayRefound && this.#draw("a refounding is missed", 0.3)) await this.#refound();
-    await this.#sendLoad(250_000 << this.#random.below(5));
+    if (this.#goesOn) await this.#sendLoad(250_000 << this.#random.below(5));
     if (this.#draw("faulty writers fall silent", 0.5))
       for (const host of world.hosts) if (!host.isHonest) host.outgoing = () => undefined;
   }
@@ -153,7 +158,8 @@ export class AbsenceRun {
     }
     world.change({ kind: "end-epoch" });
     await this.#awaitEpoch(epoch + 1);
-    if (leaving !== undefined && !this.#members.includes(leaving)) leaving.destroy();
+    if (this.#goesOn && leaving !== undefined && !this.#members.includes(leaving))
+      leaving.destroy();
   }
 
   async #refound(): Promise<void> {
@@ -170,7 +176,16 @@ export class AbsenceRun {
   async #awaitEpoch(epoch: number): Promise<void> {
     const running = this.world.hosts.filter(({ isUp, isHonest }) => isUp && isHonest);
     const hasBegun = (): boolean => running.every((host) => host.epoch >= epoch);
-    await this.#require(`epoch ${epoch} does not begin`, hasBegun);
+    // A faulty writer may take the last cosignature of an epoch with it.
+    const isWithheld = (): boolean =>
+      this.#members.includes(this.#absent) &&
+      this.world.newest.epoch < epoch &&
+      this.#members.some((host) => !host.isHonest && host.epoch >= epoch);
+    const startedMs = this.world.nowMs;
+    await this.#require(`epoch ${epoch} does not begin`, () => {
+      this.#isNeeded = this.world.nowMs > startedMs + stepMs / 5 && isWithheld();
+      return this.#isNeeded || hasBegun();
+    });
     await this.world.run(limits.epochEndingMs);
   }
 

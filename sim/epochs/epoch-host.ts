@@ -8,6 +8,7 @@ import {
   installSnapshot,
   isContestDecided,
   isEpochFinished,
+  type LogRequest,
   openHostStore,
   readContest,
   readGroupEpoch,
@@ -18,8 +19,9 @@ import {
   storeContest,
   unfinishedTransfer,
 } from "../../src/app/host/store/index.ts";
+import { PeerRequestQueue } from "../../src/app/host/sync/index.ts";
 import { Supervisor } from "../../src/app/shared/async/index.ts";
-import { defined, ok, type Result } from "../../src/core/base/index.ts";
+import { defined, limits, ok, type Result } from "../../src/core/base/index.ts";
 import { encode } from "../../src/core/codec/index.ts";
 import type { Member, Network } from "../../src/core/committee/index.ts";
 import { type AcceptedBatch, type Submission, segmentOf } from "../../src/core/consensus/index.ts";
@@ -61,6 +63,7 @@ export class EpochHost implements EpochNode {
   follower: FollowerHost | undefined;
   head: EpochNode["head"];
   #writerLoop: HostLoop | undefined;
+  #peerRequests: PeerRequestQueue | undefined;
   #followerLoop: HostLoop<FollowerInput, FollowerEffect> | undefined;
   incarnation = 0;
   isUp = false;
@@ -301,11 +304,28 @@ export class EpochHost implements EpochNode {
       perform: (effect) => incarnation === this.incarnation && this.#perform(effect),
       onFatal: async (error) => void (incarnation === this.incarnation && world.failed.push(error)),
     });
+    this.#peerRequests = new PeerRequestQueue(
+      (request) => this.#serve(request, incarnation),
+      () => world.scheduler.nowMs,
+    );
     this.push({ type: "start" });
     for (const submission of carriedOver) this.push({ type: "submit", ...submission });
     world.connect(this);
     this.#services.scheduleTimeUp();
     this.#reconcile();
+  }
+
+  /** Returns how long a large response waited for the link, as a real writer does. */
+  async #serve(request: LogRequest, incarnation: number): Promise<number> {
+    const { world } = this;
+    if (incarnation !== this.incarnation) return 0;
+    const frame = await this.store?.answer(request, (name) => this.writer?.recent(name));
+    if (frame === undefined || incarnation !== this.incarnation) return 0;
+    const flow = world.sendFrame(this, request.link.peer, frame);
+    const sentMs = world.scheduler.nowMs;
+    if (flow === undefined || frame.length < limits.payloadBytesMax / 2) return 0;
+    while (flow.queuedBytes > 0) await world.scheduler.sleep(50);
+    return world.scheduler.nowMs - sentMs;
   }
 
   push(input: HostInput): void {
@@ -333,15 +353,13 @@ export class EpochHost implements EpochNode {
     const { world } = this;
     switch (effect.type) {
       case "send":
-        return world.sendFrame(this, effect.link.peer, effect.frame);
+        return void world.sendFrame(this, effect.link.peer, effect.frame);
       case "broadcast":
         for (const { peer } of effect.links) world.sendFrame(this, peer, effect.frame);
         return;
       case "serve-records":
       case "serve-range":
-        return void this.store
-          ?.answer(effect, (name) => this.writer?.recent(name))
-          .then((frame) => world.sendFrame(this, effect.link.peer, frame));
+        return void this.#peerRequests?.enqueue(effect);
       case "disconnect":
         return world.ban(this, effect.peer, effect.code);
       case "batches-needed":

@@ -23,10 +23,12 @@ export interface ReturnReport {
   readonly failure: string | undefined;
 }
 
-/** With honest sources at 128 kB/s, a host receives at most this many times what it missed, plus `overheadBytes`. */
+/** From honest sources, a host receives at most this many times what it missed, plus `overheadBytes`. */
 export const copiesMax = 2.5;
+/** The same for links alone. Catching up should not need them. */
+const linkCopiesMax = 2;
 const overheadBytes = 300_000;
-/** A writer of the DAG also gets the blocks of the last rounds over its links, some of them twice. Bytes. */
+/** A writer of the DAG also gets the blocks of the last rounds over its links, some of them twice. Bytes for each of f. */
 const lastRoundsBytes = 1_000_000;
 /** The last commits of an idle network have no certificate yet. */
 const uncertifiedMax = 8;
@@ -48,16 +50,16 @@ export async function sendBulk(world: EpochWorld, bytes: number, withinMs = 10_0
  * is a member, in a time and with a traffic that follow from what it missed.
  */
 export async function runAbsence(world: EpochWorld, absence: Absence): Promise<ReturnReport> {
-  const { host, rate, isOwnLine, meanwhile } = absence;
+  const { host, rate, meanwhile } = absence;
   const { lines, scheduler } = world;
   host.crash("kill");
   const before = world.orderedBytes;
   await meanwhile();
   const missedBytes = world.orderedBytes - before;
-  const slow = world.hosts.filter((one) => (one === host) === isOwnLine);
-  for (const { name } of slow) lines.setRates(name, isOwnLine ? { down: rate } : { up: rate });
+  slowDown(world, absence);
   const [fromMs, fromBytes] = [scheduler.nowMs, world.honestBytesTo(host)];
-  const { bytesMax, withinMs } = boundsOf(world, { host, rate, missedBytes });
+  const { withinMs } = boundsOf(world, { host, rate, missedBytes });
+  world.linkBytes.delete(host);
   const goal = positionOf(world.newest);
   void host.boot();
   const isWaiting = (): boolean => !isCurrent(world, host, goal) && world.failed.length === 0;
@@ -71,27 +73,39 @@ export async function runAbsence(world: EpochWorld, absence: Absence): Promise<R
   const receivedBytes = world.honestBytesTo(host) - fromBytes;
   for (const { name } of world.hosts) lines.setRates(name, {});
   const what = `${host.name} missed ${missedBytes} bytes, and at ${rate} kB/s`;
+  const linkBytes = world.linkBytes.get(host) ?? 0;
+  // It also has to receive what was ordered during its return.
+  const bounds = boundsOf(world, { host, rate, missedBytes: world.orderedBytes - before });
+  const isWasteful = receivedBytes > bounds.bytesMax || linkBytes > bounds.linkBytesMax;
+  const waste = isWasteful
+    ? `${what} received ${receivedBytes}, ${linkBytes} of them over links`
+    : undefined;
   const failure = isLate
     ? `${what} is not current after ${Math.round(tookMs)} ms: ${world.describe()}`
-    : receivedBytes > bytesMax
-      ? `${what} received ${receivedBytes}`
-      : undefined;
+    : waste;
   return { missedBytes, receivedBytes, tookMs, failure };
+}
+
+function slowDown({ hosts, lines }: EpochWorld, { host, rate, isOwnLine }: Absence): void {
+  if (isOwnLine) return lines.setRates(host.name, { down: rate });
+  for (const other of hosts) if (other !== host) lines.setRates(other.name, { up: rate });
 }
 
 /** The traffic and the time within which a host must get current. */
 function boundsOf(
   world: EpochWorld,
   { host, rate, missedBytes }: { host: EpochHost; rate: number; missedBytes: number },
-): { readonly bytesMax: number; readonly withinMs: number } {
+): Readonly<Record<"bytesMax" | "linkBytesMax" | "withinMs", number>> {
   const { f } = world.newest.network.faults;
   const faulty = world.hosts.filter(({ fate }) => fate !== undefined && fate !== "dead").length;
-  // One copy per slot: the committee's, the strangers', the configured source's, and a long poll.
-  const copies = faulty === 0 && rate >= 128 ? copiesMax : f + 4;
+  const extraBytes = overheadBytes + (isDagWriter(world, host) ? f * lastRoundsBytes : 0);
+  // Until the line is measured, every slot and poll may receive the first response. That has at least one batch.
+  const firstCopies = host.role === "reader" ? 2 * (f + 1) : f + 1;
   const bytesMax =
-    copies * missedBytes + overheadBytes + (isDagWriter(world, host) ? lastRoundsBytes : 0);
+    copiesMax * missedBytes + firstCopies * Math.max(2 ** 17, world.largestBatchBytes) + extraBytes;
+  const linkBytesMax = linkCopiesMax * missedBytes + world.largestBatchBytes + extraBytes;
   const waitMs = world.ignoresHints ? noticeMs.unhinted : noticeMs.hinted;
-  return { bytesMax, withinMs: waitMs + (bytesMax + faulty * missedBytes) / rate };
+  return { bytesMax, linkBytesMax, withinMs: waitMs + (bytesMax + faulty * missedBytes) / rate };
 }
 
 function isDagWriter({ newest: { network } }: EpochWorld, { name }: EpochHost): boolean {

@@ -12,6 +12,7 @@ import type { DueRecord } from "../../src/core/mirror/index.ts";
 import type { FollowerHost, HostInput, WriterHost } from "../../src/core/replica/index.ts";
 import type { StateStore } from "../../src/io/ports/index.ts";
 import type { SimHttp } from "../kernel/http.ts";
+import type { Flow } from "../kernel/lines.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
 
 /** A host as its services and the epoch simulation see it. */
@@ -63,7 +64,8 @@ export interface EpochWorldContext {
   ban(host: EpochNode, peer: Author, code: string): void;
   disconnect(host: EpochNode): void;
   findReachable(from: EpochNode, name: string): EpochNode | undefined;
-  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): void;
+  /** Returns the connection on which the frame is queued, if it is sent. */
+  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): Flow | undefined;
   submitToAll(kind: number, wire: Uint8Array): void;
   /** Voids what was submitted through this host: it no longer has to be ordered. */
   voidSubmissions(host: EpochNode): void;

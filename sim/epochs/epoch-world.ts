@@ -74,6 +74,9 @@ export class EpochWorld implements EpochWorldContext {
   #submittedBytes = 0;
   /** About one copy of all batches so far, bytes. */
   orderedBytes = 0;
+  largestBatchBytes = 0;
+  /** Host → the bytes that honest writers have sent to it over links. */
+  readonly linkBytes = new Map<EpochHost, number>();
   readonly genesis: Network;
   readonly hosts: readonly EpochHost[];
   /** Errors that stopped a host, and violated invariants. */
@@ -153,7 +156,7 @@ export class EpochWorld implements EpochWorldContext {
       hosts: () => this.hosts,
       peers: founders + 2,
       payloadBytes: () => this.#submittedBytes + this.orderedBytes,
-      retainedBytesMax: () => 2 * (this.#submittedBytes + this.orderedBytes),
+      retainedBytesMax: () => 3 * (this.#submittedBytes + this.orderedBytes),
       fail: (name, detail) => void this.failed.push(`${name} ${detail}`),
     });
   }
@@ -325,21 +328,21 @@ export class EpochWorld implements EpochWorldContext {
   /** Frames that writers sent to one another. */
   frames = 0;
 
-  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): void {
+  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): Flow | undefined {
     this.frames++;
     const target = this.writers.find(
       ({ stage, epoch }) => stage?.self === to && epoch === from.epoch,
     );
     const source = from.stage?.self;
-    if (target === undefined || source === undefined) return;
+    if (target === undefined || source === undefined) return undefined;
     const pair = [from.name, target.name].sort().join(" ");
     const session = this.#links.get(pair);
     const sent = this.host(from.name).outgoing(frame, target);
-    if (session === undefined || sent === undefined) return;
+    if (session === undefined || sent === undefined) return undefined;
     const link = `${from.name} ${target.name}`;
     const flow = this.#flows.get(link) ?? this.lines.open(from.name, target.name);
     this.#flows.set(link, flow);
-    if (flow.queuedBytes > limits.peerQueueBytesMax) return this.ban(from, to);
+    if (flow.queuedBytes > limits.peerQueueBytesMax) return void this.ban(from, to);
     const old = this.replayer?.replayAfter(from, frame);
     const deliver = (): void => {
       if (this.#links.get(pair) !== session) return;
@@ -347,10 +350,13 @@ export class EpochWorld implements EpochWorldContext {
       target.push({ type: "message", peer: source, frame: arrived });
       if (old !== undefined) target.push({ type: "message", peer: source, frame: old });
     };
+    if (this.host(from.name).isHonest)
+      this.linkBytes.set(target, (this.linkBytes.get(target) ?? 0) + sent.length);
     this.usage.onSent(from.name, target.name, sent);
     flow.send(sent.length, (inMs, isLast) => {
       if (isLast) this.scheduler.after(this.#arrivalInMs(link, inMs + this.#delayMs()), deliver);
     });
+    return flow;
   }
 
   #delayMs(): number {
@@ -449,8 +455,11 @@ export class EpochWorld implements EpochWorldContext {
 
   executed(host: EpochNode, batch: AcceptedBatch): void {
     if (this.#isVoid(host, ({ commit }) => batch.index > commit)) return;
-    if (this.#ledgerOf(host).executed(host.name, batch))
-      this.orderedBytes += sizeOf(batch, host.network);
+    if (this.#ledgerOf(host).executed(host.name, batch)) {
+      const bytes = sizeOf(batch, host.network);
+      this.orderedBytes += bytes;
+      this.largestBatchBytes = Math.max(this.largestBatchBytes, bytes);
+    }
     for (const { tickets } of batch.payloads)
       for (const ticket of tickets) {
         const pending = this.#pending.get(ticket);

@@ -1,10 +1,14 @@
 // Faults of catching up and ordering that were once fixed, planted again to show what random seeds find without a
 // scenario. Where the faulty code has been replaced, the edit gives its successor the same fault. `worlds` are the kinds
 // of seeds that run the code. `mutants.mjs` describes the other fields.
-const absences = [{ epochs: true, stress: true }];
+const absences = ["pbft", "collector"].map((consensus) => ({
+  epochs: true,
+  stress: true,
+  consensus,
+}));
 const dagAbsences = [{ epochs: true, stress: true, consensus: "dag" }];
 const dag = [{ stress: true }];
-const voting = ["pbft", "collector"].map((consensus) => ({ consensus, stress: true }));
+const voting = [{ consensus: "pbft" }, { consensus: "collector" }];
 
 export const pastFaults = [
   // ── a claim is believed ──
@@ -69,15 +73,21 @@ export const pastFaults = [
     file: "core/broadcast/request-windows.js",
     find: "window.open < this.#size",
     put: "true",
-    says: "past fault dd2e854f: retries for blocks fill a slow line",
+    and: [
+      ["core/sync/pace.js", "most: 30_000", "most: 3000"],
+      ["core/sync/sync-loop.js", "committee: f + c + 1,", "committee: Infinity,"],
+      ["core/sync/sync-loop.js", "!isVisited(one) && !this.#isSending(one) && ", ""],
+    ].flat(),
+    says: "past fault dd2e854f: retries for blocks and commits fill a slow line",
     test: "core/broadcast/request-windows",
     worlds: dagAbsences,
   },
   {
-    file: "core/broadcast/block-synchroniser.js",
-    find: "windowSize = Infinity",
-    put: "windowSize = 3",
+    file: "core/pbft/participant.js",
+    find: "this.#synchroniser.settleRequest(peer);",
+    put: ";",
     says: "past fault eb7711a6: request windows starve pbft",
+    test: "core/pbft/pbft-requests",
     worlds: voting,
   },
   {
