@@ -74,7 +74,7 @@ export class Liveness {
     if (!plan.isByzantineOnly || nowMs >= plan.stormMs) return;
     for (const [text, atMs] of submittedMs) {
       const sinceMs = Math.max(atMs, startupMs);
-      if (nowMs <= sinceMs + orderedWithinMs + (plan.stress?.slackMs ?? 0)) return;
+      if (nowMs <= sinceMs + orderedWithinMs + (plan.stress?.transferMs ?? 0)) return;
       submittedMs.delete(text);
       return check.fail(
         "L",

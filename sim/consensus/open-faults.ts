@@ -1,48 +1,46 @@
 import type { Plan } from "./plan.ts";
 
+/** What a seed has shown when a check fails at `host`. */
+interface Observation {
+  readonly plan: Plan;
+  readonly misbehaviours: ReadonlyMap<string, number>;
+  readonly host: string;
+}
+
 /** A fault of an algorithm that is known and not repaired. `SECURITY.md` describes each. */
 interface OpenFault {
   readonly name: string;
-  /** The checks that it fails. */
-  readonly checks: readonly string[];
-  /** Whether a seed has all that the fault needs. */
-  readonly isPossible: (plan: Plan, misbehaviours: ReadonlyMap<string, number>) => boolean;
+  /** The bound on usage that it exceeds. No open fault excuses a failure of safety or of progress. */
+  readonly check: `U-${string}`;
+  readonly explains: (observation: Observation) => boolean;
 }
-
-const hasSlowWriter = ({ stress }: Plan, direction: "up" | "down"): boolean =>
-  [...(stress?.lines ?? [])].some(
-    ([id, line]) => id.startsWith("w") && line[direction] !== undefined,
-  );
 
 const dagFaults: readonly OpenFault[] = [
   {
     name: "fork bomb",
-    checks: ["U-retained"],
-    isPossible: (_, misbehaviours) => misbehaviours.has("forger: builds on a partner's twin"),
+    check: "U-retained",
+    explains: ({ misbehaviours }) => misbehaviours.has("forger: builds on a partner's twin"),
   },
   {
     name: "filled blocks",
-    checks: ["U-checks"],
-    isPossible: (_, misbehaviours) => misbehaviours.has("forger: costly payload"),
+    check: "U-checks",
+    explains: ({ misbehaviours }) => misbehaviours.has("forger: costly payload"),
   },
   {
     name: "slow uplink",
-    checks: ["U-sent", "I24", "L"],
-    isPossible: (plan) => hasSlowWriter(plan, "up") && (plan.stress?.bulkBytes ?? 0) > 0,
+    check: "U-sent",
+    explains: ({ plan, host }) => plan.stress?.lines.get(host)?.up !== undefined,
   },
 ];
 
-/** Returns the name of the open fault that explains a failure, if one does. No such fault breaks safety. */
+/** Returns the name of the open fault that explains a failure, if one does. */
 export function openFaultBehind(
   failure: string,
-  {
-    plan,
-    misbehaviours,
-  }: { readonly plan: Plan; readonly misbehaviours: ReadonlyMap<string, number> },
+  { plan, misbehaviours }: Omit<Observation, "host">,
 ): string | undefined {
-  const [check = ""] = failure.split(" ");
+  const [, failed, host = ""] = /^(\S+) [^:]*: (\S+)/.exec(failure) ?? [];
   const faults = plan.consensus === "dag" ? dagFaults : [];
   return faults.find(
-    ({ checks, isPossible }) => checks.includes(check) && isPossible(plan, misbehaviours),
+    ({ check, explains }) => check === failed && explains({ plan, misbehaviours, host }),
   )?.name;
 }

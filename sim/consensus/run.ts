@@ -4,7 +4,7 @@ import { dagConfigOf } from "../../src/core/dag/index.ts";
 import type { WriterVitals } from "../../src/core/replica/index.ts";
 import { MaliciousPublisher } from "../adversaries/malicious-publisher.ts";
 import { withLimits } from "../kernel/small-limits.ts";
-import type { UsagePeaks } from "../kernel/usage.ts";
+import type { Usage, UsagePeaks } from "../kernel/usage.ts";
 import { Clients } from "./clients.ts";
 import { Liveness } from "./liveness.ts";
 import { measureUsage } from "./measure-usage.ts";
@@ -113,7 +113,7 @@ async function runWorld(world: World, watch?: (world: World) => void): Promise<O
     links.heal();
     await scheduler.run(plan.stormMs + 10_000, afterEach);
   } else if (check.failure === undefined) await heal(world, clients, afterEach);
-  if (!isControl) clients.paths.check();
+  if (!isControl) await checkEnd(world, clients, usage);
   trace.update(`${check.commits} ${check.messages.join()}`);
   return {
     plan,
@@ -132,6 +132,17 @@ async function runWorld(world: World, watch?: (world: World) => void): Promise<O
     culprits: [...check.offenders].sort((a, b) => a - b),
     trace: trace.digest("hex").slice(0, 16),
   };
+}
+
+async function checkEnd(
+  { check }: World,
+  clients: Clients,
+  usage: Usage | undefined,
+): Promise<void> {
+  clients.paths.check();
+  if (check.failure !== undefined || usage === undefined) return;
+  clients.checkOrdered();
+  await usage.checkHeap();
 }
 
 function verdictOf(world: World): Pick<Outcome, "failure" | "expected"> {

@@ -13,7 +13,9 @@ export interface Stress {
   readonly busyMs: number;
   /** Hosts ignore all signs that they lag, and rely on their regular visits alone. */
   readonly ignoresHints: boolean;
-  /** What these conditions add to every bound on time, milliseconds. */
+  /** What the slow lines add to the time for ordering, milliseconds. */
+  readonly transferMs: number;
+  /** What they and lying sources add to the time for catching up, milliseconds. */
   readonly slackMs: number;
 }
 
@@ -49,6 +51,7 @@ export function drawStress(
     bulkBytes,
     busyMs: pick(random, [0, 0, 5000, 20_000]),
     ignoresHints: random.chance(0.25),
+    transferMs,
     slackMs: lyingSourceMs + transferMs,
   };
 }

@@ -153,6 +153,7 @@ export class EpochHost implements EpochNode {
     this.#process++;
     this.#sync?.stop();
     void this.#stopRunning();
+    [this.#sync, this.#supervisor] = [undefined, undefined];
     if (cause === "kill") return this.disk.kill();
     this.disk.powerCut(this.world.random);
     this.state.powerCut(this.world.random);

@@ -50,6 +50,7 @@ export async function runEpochs(
     const run = new (stress ? AbsenceRun : EpochRun)(seed, consensus, protocol);
     if (Object.keys(overrides).length > 0) run.drawn.add("small limits");
     await run.run();
+    if (run.world.failed.length === 0) await run.world.usage.checkHeap();
     return run;
   });
   const [violation] = world.failed;

@@ -32,6 +32,12 @@ export class Scheduler {
     };
   }
 
+  /** Drops all events, and with them what their callbacks refer to. */
+  async clear(): Promise<void> {
+    await drainMicrotasks();
+    while (this.#queue.next !== undefined) this.#queue.pop();
+  }
+
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => this.after(ms, resolve));
   }

@@ -1,4 +1,4 @@
-import { setFlagsFromString } from "node:v8";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { defined } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
@@ -20,8 +20,16 @@ const copiesMax = 2;
 /** What bounds on bytes allow besides payload. */
 const overheadBytes = 500_000;
 
+/** What a host may keep besides payload, and what it may add for each writer of its committee. */
+const heapBytes = { free: 1_000_000, perWriter: 500_000 };
+/** What a collection may free besides, such as compiled code. */
+const noiseBytes = 4_000_000;
+
 /** The largest share of each bound that an honest host has used. More than 1 fails the seed. */
-export type UsagePeaks = Record<"retained" | "checks" | "sent" | "requests" | "repeats", number>;
+export type UsagePeaks = Record<
+  "retained" | "heap" | "checks" | "sent" | "requests" | "repeats",
+  number
+>;
 
 /** What the simulator itself knows about a host. */
 interface MeteredHost {
@@ -30,6 +38,7 @@ interface MeteredHost {
   readonly incarnation: number;
   readonly signatureChecks: number;
   readonly machine: { readonly state: { readonly commit: { readonly index: number } } } | undefined;
+  crash(cause: "kill"): void;
 }
 
 interface MeteredWorld {
@@ -83,12 +92,27 @@ function collectGarbage(): void {
   collect();
 }
 
+/** The memory that this thread uses. Buffers are freed one collection later. */
+function liveBytes(): number {
+  collectGarbage();
+  collectGarbage();
+  const { used_heap_size, external_memory } = getHeapStatistics();
+  return used_heap_size + external_memory;
+}
+
 /**
- * Measures the memory, the signature checks and the traffic of each honest host, without asking it. Memory is the
- * received frames and responses that survive a garbage collection.
+ * Measures the memory, the signature checks and the traffic of each honest host, without asking it. During a run, memory
+ * is the large inputs that survive a garbage collection. At its end, it is all that stopping the hosts sets free.
  */
 export class Usage {
-  readonly peaks: UsagePeaks = { retained: 0, checks: 0, sent: 0, requests: 0, repeats: 0 };
+  readonly peaks: UsagePeaks = {
+    retained: 0,
+    heap: 0,
+    checks: 0,
+    sent: 0,
+    requests: 0,
+    repeats: 0,
+  };
   readonly #world: MeteredWorld;
   readonly #meters = new Map<string, Meter>();
   /** Large frames of Byzantine writers, bytes. Honest ones may have to pass them on. */
@@ -151,6 +175,25 @@ export class Usage {
       if (meter.inputBytes > meter.collectAtBytes) this.#checkMemory(meter);
       if (isWindowOver) this.#endWindow(meter);
     }
+  }
+
+  /** Ends the world. Disks stay, so only what the honest hosts had in memory is freed, in whatever form. */
+  async checkHeap(): Promise<void> {
+    const { scheduler, hosts, peers, payloadBytes } = this.#world;
+    const running = hosts().filter(({ isHonest, machine }) => isHonest && machine !== undefined);
+    if (running.length === 0) return;
+    const machines = running.map(({ machine }) => new WeakRef(defined(machine, "a running host")));
+    await scheduler.clear();
+    const before = liveBytes();
+    for (const host of running) host.crash("kill");
+    await scheduler.clear();
+    const mean = (before - liveBytes() - noiseBytes) / running.length;
+    if (machines.some((machine) => machine.deref() !== undefined))
+      return this.#world.fail("U-heap", "a stopped host stays in memory");
+    const byzantineBytes = Math.min(this.#byzantineBytes, this.#world.retainedBytesMax());
+    const most =
+      heapBytes.free + heapBytes.perWriter * (peers + 1) + 2 * (payloadBytes() + byzantineBytes);
+    this.#judge("heap", mean / most, `the honest hosts keep ${Math.round(mean)} bytes each`);
   }
 
   #checkMemory(meter: Meter): void {
