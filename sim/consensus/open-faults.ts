@@ -10,25 +10,25 @@ interface Observation {
 /** A fault of an algorithm that is known and not repaired. `SECURITY.md` describes each. */
 interface OpenFault {
   readonly name: string;
-  /** The bound on usage that it exceeds. No open fault excuses a failure of safety or of progress. */
-  readonly check: `U-${string}`;
+  /** The bounds on usage that it exceeds. No open fault excuses a failure of safety or of progress. */
+  readonly checks: readonly `U-${string}`[];
   readonly explains: (observation: Observation) => boolean;
 }
 
 const dagFaults: readonly OpenFault[] = [
   {
     name: "fork bomb",
-    check: "U-retained",
+    checks: ["U-retained", "U-heap"],
     explains: ({ misbehaviours }) => misbehaviours.has("forger: builds on a partner's twin"),
   },
   {
     name: "filled blocks",
-    check: "U-checks",
+    checks: ["U-checks"],
     explains: ({ misbehaviours }) => misbehaviours.has("forger: costly payload"),
   },
   {
     name: "slow uplink",
-    check: "U-sent",
+    checks: ["U-sent"],
     explains: ({ plan, host }) => plan.stress?.lines.get(host)?.up !== undefined,
   },
 ];
@@ -41,6 +41,7 @@ export function openFaultBehind(
   const [, failed, host = ""] = /^(\S+) [^:]*: (\S+)/.exec(failure) ?? [];
   const faults = plan.consensus === "dag" ? dagFaults : [];
   return faults.find(
-    ({ check, explains }) => check === failed && explains({ plan, misbehaviours, host }),
+    ({ checks, explains }) =>
+      checks.some((check) => check === failed) && explains({ plan, misbehaviours, host }),
   )?.name;
 }

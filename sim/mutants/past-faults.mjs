@@ -67,6 +67,8 @@ export const pastFaults = [
     find: "deadlineMs: noDeadlineMs",
     put: "deadlineMs: 30_000",
     says: "past fault db089ada: commits have a fixed deadline",
+    test: "sim/catch-up",
+    title: "takes minutes",
     worlds: absences,
   },
   {

@@ -24,8 +24,8 @@ export const syncMutants = [
   },
   {
     file: "core/sync/sync-loop.js",
-    find: ' || classOf(source, now.sources) !== "strangers"',
-    put: "",
+    find: '"install" || classOf(source, now.sources) !== "strangers"',
+    put: '"install"',
     says: "sync: a writer's response is cancelled while it arrives",
     test: "core/sync/visits",
   },

@@ -45,3 +45,17 @@ for (const [i, tactic] of sourceTactics.entries())
     assert.deepEqual([failure, world.failed], [undefined, []]);
     assert.ok(host.epoch >= 1 && lies > 0, `epoch ${host.epoch}, ${lies} lies`);
   });
+
+test("a reader gets a batch that takes minutes on its line", async () => {
+  const world = new EpochWorld(1, { consensus: "pbft" });
+  const host = Object.assign(world.host("h4"), { role: "reader" });
+  await world.boot();
+  await world.run(2000);
+  const meanwhile = async (): Promise<void> => {
+    await sendBulk(world, 2_000_000, 0);
+    await world.run(5000);
+  };
+  const { failure } = await runAbsence(world, { host, rate: 8, isOwnLine: true, meanwhile });
+  assert.deepEqual([failure, world.failed], [undefined, []]);
+  assert.ok(world.largestBatchBytes > 960_000, `${world.largestBatchBytes} bytes`);
+});
