@@ -225,10 +225,12 @@ async function arrive(entries: number): Promise<readonly ArrivalRow[]> {
     await Promise.all(net.writers.map((host) => host.start()));
     const endedMs = performance.now();
     await net.must("epoch", "end", "--sign-with", net.testnet.administratorKey);
-    const isNamed = async (): Promise<boolean> =>
-      (await fetch(`${net.host("w0").http}/.smalti/state`)).ok;
-    await until(isNamed, 300_000, "the snapshot is named");
+    const offers = async (http: string): Promise<boolean> =>
+      (await fetch(`${http}/.smalti/state`)).ok;
+    await until(() => offers(net.host("w0").http), 300_000, "the snapshot is named");
     const madeS = (performance.now() - endedMs) / 1000;
+    // A writer that has no snapshot yet would let the reader replay the few batches instead.
+    for (const { http } of net.writers) await until(() => offers(http), 300_000, "all offer it");
     const reader = net.host("r0");
     const startedMs = performance.now();
     reader.spawn();
@@ -237,6 +239,7 @@ async function arrive(entries: number): Promise<readonly ArrivalRow[]> {
     const seconds = (performance.now() - startedMs) / 1000;
     const [mine, theirs] = [await reader.status(), await net.host("w0").status()];
     assert.equal(mine.group, theirs.group);
+    assert.match(reader.log, /beginning with a snapshot of the state/);
     const workHash = mine.group.slice(0, 16);
     return [
       { task: "until a quorum has named its snapshot", entries, seconds: madeS, workHash },

@@ -55,7 +55,14 @@ test("a reader gets a batch that takes minutes on its line", async () => {
     await sendBulk(world, 2_000_000, 0);
     await world.run(5000);
   };
-  const { failure } = await runAbsence(world, { host, rate: 8, isOwnLine: true, meanwhile });
+  const { failure, missedBytes, receivedBytes } = await runAbsence(world, {
+    host,
+    rate: 8,
+    isOwnLine: true,
+    meanwhile,
+  });
   assert.deepEqual([failure, world.failed], [undefined, []]);
+  // One copy for each of the committee's two slots, and one for a long poll.
+  assert.ok(receivedBytes <= 3.2 * missedBytes, `it received ${receivedBytes} bytes`);
   assert.ok(world.largestBatchBytes > 960_000, `${world.largestBatchBytes} bytes`);
 });
