@@ -24,7 +24,8 @@ export const isLong = scope === "long";
  * file, `tier("quick")` marks a test that `npm run test:all` need not repeat.
  */
 export function tier(name: Tier): { readonly skip?: string } {
-  const isIncluded = run === undefined ? name !== "long" || !skipsLong : run === "long" || run === name;
+  const isIncluded =
+    run === undefined ? name !== "long" || !skipsLong : run === "long" || run === name;
   return isIncluded ? {} : { skip: `tier ${name}` };
 }
 
