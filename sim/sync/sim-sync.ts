@@ -139,10 +139,14 @@ export class SimSync {
     };
   }
 
-  #polling({ writers, faults }: Network, { nodeKey, configured, neighbours }: SourceSettings) {
+  #polling(
+    { writers, faults }: Network,
+    { nodeKey, isWriter, configured, neighbours }: SourceSettings,
+  ) {
     const others = writers.filter((one) => one.nodeKey !== nodeKey).map(({ http }) => http);
     const broadcast = new PlumtreeBroadcast({
-      bootstrapPeers: [...new Set([...configured, ...others])],
+      bootstrapPeers:
+        isWriter || configured.length === 0 ? [...new Set([...configured, ...others])] : configured,
       neighbours,
       random: new Prng(this.#process.seed),
       followedMax: faults.f + 1,

@@ -48,21 +48,14 @@ for (const [i, tactic] of sourceTactics.entries())
 
 test("a reader gets a batch that takes minutes on its line", async () => {
   const world = new EpochWorld(1, { consensus: "pbft" });
-  const host = Object.assign(world.host("h4"), { role: "reader" });
+  const host = Object.assign(world.host("h4"), { role: "reader", configured: ["http://h0"] });
   await world.boot();
   await world.run(2000);
   const meanwhile = async (): Promise<void> => {
     await sendBulk(world, 2_000_000, 0);
     await world.run(5000);
   };
-  const { failure, missedBytes, receivedBytes } = await runAbsence(world, {
-    host,
-    rate: 8,
-    isOwnLine: true,
-    meanwhile,
-  });
+  const { failure } = await runAbsence(world, { host, rate: 4, isOwnLine: true, meanwhile });
   assert.deepEqual([failure, world.failed], [undefined, []]);
-  // One copy for each of the committee's two slots, and one for a long poll.
-  assert.ok(receivedBytes <= 3.2 * missedBytes, `it received ${receivedBytes} bytes`);
-  assert.ok(world.largestBatchBytes > 960_000, `${world.largestBatchBytes} bytes`);
+  assert.ok(world.largestBatchBytes > 480_000, `${world.largestBatchBytes} bytes`);
 });

@@ -211,19 +211,7 @@ export class SyncLoop {
     const { f, c } = sources.faults;
     const slots = { configured: Infinity, committee: f + c + 1, strangers: 1 };
     const used = this.#visits.filter(({ source }) => classOf(source, sources) === sourceClass);
-    if (sourceClass === "committee" && this.#isSupplied(sources)) return false;
     return used.length < slots[sourceClass];
-  }
-
-  /** Whether so many writers are sending batches that one of them is honest. A further request would only add a copy. */
-  #isSupplied({ committee, faults: { f, c } }: SyncSources): boolean {
-    const sending = [...this.#open.values()].filter(
-      ({ source, item, arrivingMs }) =>
-        (item.kind === "batches" || item.kind === "poll") &&
-        arrivingMs !== undefined &&
-        committee.includes(source),
-    );
-    return new Set(sending.map(({ source }) => source)).size > f + c;
   }
 
   #sourcesOf(sourceClass: SourceClass, now: Now): readonly string[] {
@@ -399,8 +387,7 @@ export class SyncLoop {
   #startPolls(now: Now): number {
     const { broadcast, nowMs } = now;
     const standing = this.#standingOf(now);
-    if (broadcast === undefined || standing === "behind" || this.#isSupplied(now.sources))
-      return Number.POSITIVE_INFINITY;
+    if (broadcast === undefined || standing === "behind") return Number.POSITIVE_INFINITY;
     const { bytesMax, isDownloading } = this.#paceOf(now);
     if ((isDownloading || standing === "stale") && nowMs < this.#hedgeAtMs(now))
       return this.#hedgeAtMs(now);
