@@ -2,12 +2,10 @@ import { limits, Prng } from "../../src/core/base/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
 import { makeFaulty } from "./epoch-adversary.ts";
 import type { EpochHost } from "./epoch-host.ts";
+import { requireStep, stepMs } from "./epoch-probe.ts";
 import { refound } from "./epoch-refound.ts";
 import { runAbsence, sendBulk } from "./epoch-return.ts";
 import { EpochWorld } from "./epoch-world.ts";
-
-/** The time within which the running hosts must complete a step, milliseconds. A stale lease may have to start it. */
-const stepMs = 300_000;
 
 /**
  * One seed about catching up. A writer or a reader misses batches, epochs, replaced writers, dropped history or a
@@ -80,9 +78,6 @@ export class AbsenceRun {
       meanwhile: () => this.#runWithout(),
     });
     if (failure !== undefined) world.failed.push(failure);
-    this.#isNeeded = false;
-    // If the faulty writers are mute now, the others order nothing without the one that has returned.
-    await this.#sendMessages(5);
   }
 
   /** A reader whose writers were all replaced needs an honest neighbour. */
@@ -137,7 +132,7 @@ export class AbsenceRun {
       await world.run(200);
       world.send();
     }
-    await this.#require("messages are not ordered", () => world.unordered.length === 0);
+    await requireStep(this.world, "messages are not ordered", () => world.unordered.length === 0);
     await world.run(2000);
   }
 
@@ -154,7 +149,7 @@ export class AbsenceRun {
       const isReady = (): boolean =>
         world.newest.epoch > epoch ||
         world.newest.machine?.state.membership.ready.has(joining.member.nodeKey) === true;
-      await this.#require(`${joining.name} does not get ready`, isReady);
+      await requireStep(this.world, `${joining.name} does not get ready`, isReady);
     }
     world.change({ kind: "end-epoch" });
     await this.#awaitEpoch(epoch + 1);
@@ -182,18 +177,10 @@ export class AbsenceRun {
       this.world.newest.epoch < epoch &&
       this.#members.some((host) => !host.isHonest && host.epoch >= epoch);
     const startedMs = this.world.nowMs;
-    await this.#require(`epoch ${epoch} does not begin`, () => {
+    await requireStep(this.world, `epoch ${epoch} does not begin`, () => {
       this.#isNeeded = this.world.nowMs > startedMs + stepMs / 5 && isWithheld();
       return this.#isNeeded || hasBegun();
     });
     await this.world.run(limits.epochEndingMs);
-  }
-
-  async #require(failure: string, holds: () => boolean): Promise<void> {
-    const { world } = this;
-    for (let ms = 0; !holds() && world.failed.length === 0; ms += 500) {
-      if (ms >= stepMs) world.failed.push(`${failure}: ${world.describe()}`);
-      await world.run(500);
-    }
   }
 }

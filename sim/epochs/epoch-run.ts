@@ -9,6 +9,7 @@ import { fates, makeFaulty } from "./epoch-adversary.ts";
 import { refoundLiveCommittee } from "./epoch-contest.ts";
 import { forgeWithOldKeys } from "./epoch-forger.ts";
 import type { EpochHost } from "./epoch-host.ts";
+import { probeNetwork } from "./epoch-probe.ts";
 import { refound } from "./epoch-refound.ts";
 import { EpochReplayer } from "./epoch-replayer.ts";
 import { runAbsence, sendBulk } from "./epoch-return.ts";
@@ -50,6 +51,7 @@ export async function runEpochs(
     const run = new (stress ? AbsenceRun : EpochRun)(seed, consensus, protocol);
     if (Object.keys(overrides).length > 0) run.drawn.add("small limits");
     await run.run();
+    if (run.world.failed.length === 0) await probeNetwork(run.world);
     if (run.world.failed.length === 0) await run.world.usage.checkHeap();
     return run;
   });

@@ -395,10 +395,10 @@ export class EpochWorld implements EpochWorldContext {
     return signJoinRequest(this.genesis.group, member, keys);
   }
 
-  /** Submits a message of at least `bytes` through a random honest writer, if that writer accepts it. */
-  send(bytes = 0): void {
+  /** Submits a message of at least `bytes` through a writer, by default a random honest one, if that writer accepts it. */
+  send(bytes = 0, through?: EpochHost): void {
     const writers = this.writers.filter(({ fate }) => fate === undefined);
-    const host = writers[this.random.below(Math.max(1, writers.length))];
+    const host = through ?? writers[this.random.below(Math.max(1, writers.length))];
     const ticket = ++this.#ticket;
     this.#submittedBytes += bytes;
     const text = `m${ticket}`;

@@ -1,5 +1,5 @@
 // Faults of catching up and ordering that were once fixed, planted again to show what random seeds find without a
-// scenario. Where the faulty code has been replaced, the edit gives its successor the same fault. `worlds` are the kinds
+// scenario. Where the faulty code has been replaced, the edit gives its successor a similar fault. `worlds` are the kinds
 // of seeds that run the code. `mutants.mjs` describes the other fields.
 const absences = ["pbft", "collector"].map((consensus) => ({
   epochs: true,

@@ -1,0 +1,57 @@
+import type { EpochHost } from "./epoch-host.ts";
+import type { EpochWorld } from "./epoch-world.ts";
+
+/** The time within which the running hosts must complete a step, milliseconds. A stale lease may have to start it. */
+export const stepMs = 300_000;
+
+/** Runs a world until a condition holds. Fails the seed with `failure` if it never does. */
+export async function requireStep(
+  world: EpochWorld,
+  failure: string,
+  holds: () => boolean,
+): Promise<void> {
+  for (let ms = 0; world.failed.length === 0 && !holds(); ms += 500) {
+    if (ms >= stepMs) world.failed.push(`${failure}: ${world.describe()}`);
+    await world.run(500);
+  }
+}
+
+const runningHosts = ({ hosts }: EpochWorld): readonly EpochHost[] =>
+  hosts.filter(({ isUp, isHonest }) => isUp && isHonest);
+
+/** The end of every seed: the network still orders and changes its epoch, and all honest hosts follow with one state. */
+export async function probeNetwork(world: EpochWorld): Promise<void> {
+  await probeOrder(world);
+  const { epoch } = world.newest;
+  world.change({ kind: "end-epoch" });
+  await requireStep(world, `epoch ${epoch} does not end`, () =>
+    runningHosts(world).every((host) => host.epoch > epoch),
+  );
+  await probeOrder(world);
+  world.compareStates();
+}
+
+/** Every honest writer accepts a message. Every honest host executes them, and has the newest checkpoint. */
+async function probeOrder(world: EpochWorld): Promise<void> {
+  const members = (): readonly EpochHost[] =>
+    runningHosts(world).filter(
+      (host) =>
+        host !== world.replayer?.host &&
+        world.newest.network.writers.some(({ name }) => name === host.name),
+    );
+  await requireStep(world, "a writer does not sign", () =>
+    members().every(({ writer }) => writer?.vitals.isSigning === true),
+  );
+  const before = world.executedTexts;
+  for (const host of members()) world.send(0, host);
+  await requireStep(
+    world,
+    "messages are not ordered",
+    () => world.unordered.length === 0 && world.executedTexts > before,
+  );
+  const messages = world.newest.machine?.state.messages ?? 0;
+  const certified = world.newest.head?.due.size ?? 0;
+  const hasThem = ({ machine, head }: EpochHost): boolean =>
+    (machine?.state.messages ?? 0) >= messages && (head?.due.size ?? 0) >= certified;
+  await requireStep(world, "a host does not follow", () => runningHosts(world).every(hasThem));
+}
