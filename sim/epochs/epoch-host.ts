@@ -495,6 +495,7 @@ export class EpochHost implements EpochNode {
     this.#supervisor.add(
       new SnapshotService({
         ...{ network, store, history, nodeKey: this.member.nodeKey, log: silentLog },
+        newest: stage.newest,
         archive: new Archive(store.state, network),
         heads: {
           get newest() {
@@ -508,7 +509,6 @@ export class EpochHost implements EpochNode {
           order,
         },
         hasEverything: () => true,
-        isFetching: () => sync.catchUp.transfer !== undefined,
         clock: { ...sync.ports.clock, arrived: () => world.scheduler.sleep(1) },
         onMissing: () => undefined,
         fatal: (error) => void (incarnation === this.incarnation && world.failed.push(error)),

@@ -1165,8 +1165,8 @@ export const mutants = [
   },
   {
     file: "app/host/sync/follow-response-cache.js",
-    find: "cached !== undefined && cached.note === note",
-    put: "cached !== undefined",
+    find: "response?.note === note",
+    put: "true",
     says: "a follower is told what was news to another",
   },
   {

@@ -78,7 +78,7 @@ export const pastFaults = [
     and: [
       ["core/sync/pace.js", "most: 30_000", "most: 3000"],
       ["core/sync/sync-loop.js", "committee: f + c + 1,", "committee: Infinity,"],
-      ["core/sync/sync-loop.js", "!isVisited(one) && !this.#isSending(one) && ", ""],
+      ["core/sync/sync-loop.js", "!isVisited(one) && !this.#isSending(one)", "true"],
     ].flat(),
     says: "past fault dd2e854f: retries for blocks and commits fill a slow line",
     test: "core/broadcast/request-windows",

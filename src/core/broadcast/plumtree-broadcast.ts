@@ -86,10 +86,13 @@ export class PlumtreeBroadcast implements Broadcast {
     this.#follow(source, "first");
   }
 
-  #announce(source: string, progress: Progress, monotonicMs: number): void {
-    const isKnown = this.#announcements.has(source) || this.#announcements.size >= announcedMax;
-    if (isKnown || !isAhead(progress, this.#progress)) return;
-    this.#announcements.set(source, { progress, dueMs: monotonicMs + graftMs });
+  #onAnnounced(source: string, progress: Progress, monotonicMs: number): void {
+    // Without a pending announcement, the source would be polled again at once.
+    if (this.#announcements.size >= announcedMax)
+      return this.#avoid(source, monotonicMs + avoidMs.empty);
+    this.#follow(source, "last");
+    if (isAhead(progress, this.#progress))
+      this.#announcements.set(source, { progress, dueMs: monotonicMs + graftMs });
   }
 
   due(nowMs: number, isBusy: (source: string) => boolean = () => false): readonly SourceRequest[] {
@@ -121,10 +124,7 @@ export class PlumtreeBroadcast implements Broadcast {
     const { sinceMs } = defined(this.#inFlight.get(source), "the request of a result");
     this.#inFlight.delete(source);
     const monotonicMs = this.#time.read(nowMs);
-    if (typeof result === "object") {
-      this.#follow(source, "last");
-      return this.#announce(source, result.ahead, monotonicMs);
-    }
+    if (typeof result === "object") return this.#onAnnounced(source, result.ahead, monotonicMs);
     if (result === "delivered") return this.#follow(source, "first");
     if (result === "full" && this.#bootstrapPeers.includes(source))
       this.#backOffBootstrapPeers(monotonicMs);

@@ -86,7 +86,7 @@ export type Outcome =
   | { readonly kind: "checkpoint" }
   /** It had only batches that have meanwhile come from elsewhere. */
   | { readonly kind: "overtaken" }
-  /** It was not read, because the host has left the position from which it asked. */
+  /** The host has left the position from which it asked, or cannot store the response. */
   | { readonly kind: "discarded" }
   | { readonly kind: "empty" }
   | { readonly kind: "offer"; readonly snapshot: OfferedSnapshot }

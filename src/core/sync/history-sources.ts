@@ -53,15 +53,18 @@ export class HistorySources {
   }
 
   /**
-   * Whether all sources were tried, and all but f + c claim to have dropped the batches. This only lets a joining host
-   * report that it is ready. The requests go on.
+   * Whether all sources were tried, and all but f + c writers claim to lack the batches. Configured sources may have been
+   * retired long ago, so their claims count only on a host that asks no writers. This only lets a joining host report
+   * that it is ready. The requests go on.
    */
   isGone({ committee, configured, faults, isTrusted }: SyncSources, nowMs: number): boolean {
-    const sources = [...new Set([...committee, ...configured])].filter(isTrusted);
-    const attempts = sources.map((source) => this.#attempts.get(source));
-    const dropped = attempts.filter((attempt) => attempt?.claimsDropped === true).length;
-    const needed = Math.min(sources.length, Math.max(1, sources.length - faults.f - faults.c));
-    return dropped >= needed && attempts.every((one) => one !== undefined && one.triedMs <= nowMs);
+    const attemptsOf = (sources: readonly string[]): readonly (Attempt | undefined)[] =>
+      sources.filter(isTrusted).map((source) => this.#attempts.get(source));
+    const isTried = (one: Attempt | undefined): boolean => (one?.triedMs ?? Infinity) <= nowMs;
+    const counted = attemptsOf(committee.length > 0 ? committee : configured);
+    const dropped = counted.filter((attempt) => attempt?.claimsDropped === true).length;
+    const needed = Math.min(counted.length, Math.max(1, counted.length - faults.f - faults.c));
+    return dropped >= needed && attemptsOf([...committee, ...configured]).every(isTried);
   }
 }
 

@@ -196,7 +196,7 @@ export class SyncLoop {
     let wakeMs = Number.POSITIVE_INFINITY;
     for (const sourceClass of this.#turns) {
       if (!this.#hasFreeSlot(sourceClass, now)) continue;
-      const sources = this.#sourcesOf(sourceClass, now);
+      const sources = this.#sourcesOf(sourceClass, now).filter((one) => this.#mayAsk(one, now));
       const pauseMs = this.#pauseMs(sourceClass, sources, now);
       const rotation = this.#rotations[sourceClass];
       if (now.nowMs >= rotation.dueMs(pauseMs) && this.#visitNext(sourceClass, sources, now))
@@ -230,6 +230,11 @@ export class SyncLoop {
     return [...strangers].filter((source) => classOf(source, sources) === "strangers");
   }
 
+  /** A convicted source may have been pardoned, and may be the only one from which the host can learn that. */
+  #mayAsk(source: string, { sources, nowMs }: Now): boolean {
+    return sources.isTrusted(source) || this.#standing.isStarved(nowMs);
+  }
+
   #isHistoryDue(source: string, now: Now): boolean {
     const { position, sources, nowMs } = now;
     return (
@@ -252,10 +257,7 @@ export class SyncLoop {
     const wantsBatches = this.#wantsBatches(sourceClass, now);
     const isVisited = (source: string): boolean =>
       this.#visits.some((one) => one.source === source);
-    const source = rotation.take(
-      sources,
-      (one) => !isVisited(one) && !this.#isSending(one) && now.sources.isTrusted(one),
-    );
+    const source = rotation.take(sources, (one) => !isVisited(one) && !this.#isSending(one));
     if (source === undefined) {
       rotation.pause(nowMs);
       return false;
@@ -303,7 +305,9 @@ export class SyncLoop {
     const { source, wantsHistory, outcomes } = visit;
     const { nowMs } = now;
     const history = outcomes.get("history");
-    const claimsDropped = history?.kind === "refused" && history.code === "HISTORY_GONE";
+    // A source with a gap of its own has no certificate for the batches before that gap, and sends none.
+    const claimsDropped =
+      history?.kind === "empty" || (history?.kind === "refused" && history.code === "HISTORY_GONE");
     if (history?.kind === "new" || history?.kind === "overtaken")
       this.#history.onProgress(source, nowMs);
     else if (wantsHistory) this.#history.onFailure(source, { claimsDropped, nowMs });

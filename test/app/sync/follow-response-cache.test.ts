@@ -33,3 +33,21 @@ test("followers at the same position share one answer until there are newer comm
   await answers.after(4, undefined);
   assert.equal(made, 5, "a failed answer is not cached");
 });
+
+test("a follower does not wait in the queue of another client that asked for the same response", async () => {
+  let reads = 0;
+  const responses = new FollowResponseCache({
+    tip: { index: 1000, bytes: new Uint8Array(0) },
+    protocolAt: () => network.consensus,
+    range: async () => {
+      reads++;
+      return { commits: [], voters: [] };
+    },
+  });
+  const flood = Array.from({ length: 200 }, (_, i) =>
+    responses.after(i, undefined, { client: "flooder" }),
+  );
+  await responses.after(199, undefined, { client: "writer" });
+  assert.ok(reads < 20, `${reads} reads`);
+  await Promise.all(flood);
+});

@@ -1,6 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SimDisk } from "../../../sim/kernel/disk.ts";
 import { epochSpans } from "../../../src/app/host/store/epochs/epoch-end.ts";
 import { followedEpoch } from "../../../src/app/host/sync/follow-response.ts";
 import { HistoryGate } from "../../../src/app/host/sync/history-gate.ts";
@@ -11,13 +12,14 @@ import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sy
 /** A host that started from the snapshot of epoch 1, and lacks all batches before it. */
 async function gateOf() {
   const { newest, verifier, end, batchesAfter } = await secondEpoch();
-  const store = await emptyStore(0);
+  const disk = new SimDisk(async () => undefined);
+  const store = await emptyStore(0, disk);
   store.batches.setEpochSpans(epochSpans(newest));
   const gate = new HistoryGate({ store, network: newest, newest, verifier });
   const position = () => defined(gate.position(), "a batch is missing");
   const take = async (wire: Uint8Array, asked = position()): Promise<string> =>
     kindOf(await gate.take(wire, asked));
-  return { gate, store, end, position, take, batchesAfter };
+  return { gate, disk, store, end, position, take, batchesAfter };
 }
 
 test("old batches are stored in parts, up to the end of their epoch", async () => {
@@ -28,6 +30,17 @@ test("old batches are stored in parts, up to the end of their epoch", async () =
   }
   assert.deepEqual([gate.position(), store.past.until], [undefined, undefined]);
   assert.ok(store.batches.has(end));
+});
+
+test("old batches are stored again after a failed write or sync", async () => {
+  for (const step of [1, 2]) {
+    const { disk, store, end, take, batchesAfter } = await gateOf();
+    await take(await batchesAfter(0, 1));
+    disk.plan({ step, what: "eio" });
+    await assert.rejects(take(await batchesAfter(1)), { code: "STORAGE_WRITE_FAILED" });
+    assert.equal(await take(await batchesAfter(1)), "new");
+    for (const index of [1, end]) assert.equal((await store.batches.batch(index))?.index, index);
+  }
 });
 
 test("altered or truncated old batches, and those that leave a gap, are the source's fault", async () => {

@@ -331,6 +331,16 @@ describe("the sources that a reader follows", () => {
     assert.ok(!next.includes(lazy.source), `${next}`);
   });
 
+  test("sources that announce more than a reader can request are not polled without a pause", () => {
+    const { following, asks } = begun(Array.from({ length: 20 }, (_, i) => `r${i}`));
+    const open = [...asks];
+    for (let polls = 0; open.length > 0; polls++) {
+      assert.ok(polls < 24, "each source is polled once");
+      following.onResult(open.pop() ?? assert.fail(), { ahead: at(1) }, nowS * 1000);
+      open.push(...following.due(nowS * 1000));
+    }
+  });
+
   test("a reader turned away by a full writer follows neighbours, and asks no other writer", () => {
     const { following, asks } = begun(["r1", "r2", "r3"]);
     for (const ask of asks) following.onResult(ask, "full", nowS * 1000);

@@ -1,7 +1,14 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { empty, LoopHost, type Reply, replyWith, trickling } from "../../support/sync/loop-host.ts";
+import {
+  empty,
+  LoopHost,
+  type Reply,
+  replyWith,
+  silent,
+  trickling,
+} from "../../support/sync/loop-host.ts";
 
 const gone = replyWith({ kind: "refused", code: "HISTORY_GONE" });
 const sick = replyWith({ kind: "refused", code: "SICK" });
@@ -31,8 +38,35 @@ test("old batches count as gone only if all but f sources claim so", () => {
     return host.loop.isHistoryGone;
   };
   assert.equal(isGone([gone, sick, sick]), false);
-  assert.equal(isGone([gone, empty, trickling]), false);
+  assert.equal(isGone([gone, replyWith({ kind: "discarded" }), trickling]), false);
   assert.equal(isGone([gone, gone, trickling]), true);
+  assert.equal(isGone([gone, empty, trickling]), true);
+});
+
+test("retired configured sources do not keep a joiner waiting for old batches", () => {
+  const host = new LoopHost({
+    position: { wantsHistory: true },
+    sources: { configured: ["c0", "c1"] },
+  });
+  host.respond = ({ source, item }) => {
+    if (!["w0", "w1"].includes(source)) return silent;
+    return item.kind === "history" ? gone : empty;
+  };
+  host.run(60_000);
+  assert.equal(host.loop.isHistoryGone, true);
+});
+
+test("a convicted writer does not shorten the pauses of a reader that lacks old batches", () => {
+  const visits = (convicted: string): number => {
+    const host = joiner([gone, gone, gone], { isWriter: false });
+    host.sources = { ...host.sources, isTrusted: (source) => source !== convicted };
+    for (let leaseS = 1; leaseS <= 60; leaseS++) {
+      host.advance({ leaseS });
+      host.run(60_000);
+    }
+    return host.sent("hops").length;
+  };
+  assert.ok(visits("w2") <= visits("nobody"));
 });
 
 test("requests for old batches that are gone back off to one per hour, but never stop", () => {

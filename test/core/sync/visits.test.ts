@@ -105,6 +105,13 @@ describe("the committee's slots", () => {
     assert.deepEqual([sourcesOf(host.requests), halted.requests], [["w0", "w2"], []]);
   });
 
+  test("a host without a new lease also visits convicted sources, which may have been pardoned", () => {
+    const sources = { committee: [], configured: ["c0"], isTrusted: () => false };
+    const host = new LoopHost({ position: { isWriter: false }, sources });
+    host.run(160_000);
+    assert.deepEqual(sourcesOf(host.sent("batches")), ["c0"]);
+  });
+
   test("each configured source has a slot of its own", () => {
     const configured = namesOf("c", 5);
     const host = new LoopHost({ sources: { committee: [], configured } });

@@ -68,8 +68,10 @@ async function build(): Promise<SecondEpoch> {
 }
 
 /** An empty store. With `pastUntil`, it lacks the batches after that one, as after a start from a snapshot. */
-export async function emptyStore(pastUntil?: number): Promise<HostStore> {
-  const files = new SimDisk(async () => undefined);
+export async function emptyStore(
+  pastUntil?: number,
+  files: SimDisk = new SimDisk(async () => undefined),
+): Promise<HostStore> {
   const state = new SimStateStore((work) => queueMicrotask(work));
   await files.mkdir("/data");
   await createGuard("/data/guard", files);

@@ -22,6 +22,7 @@ const pollEveryMs = 2000;
 
 interface SnapshotDeps {
   readonly network: Network;
+  readonly newest: Network;
   readonly history: Config["retain"]["history"];
   readonly nodeKey: PublicKey;
   readonly store: HostStore;
@@ -30,8 +31,6 @@ interface SnapshotDeps {
   readonly writer: Pick<Role, "state" | "order"> | undefined;
   /** Whether this host needs no more content or registers from the writers of earlier epochs. */
   readonly hasEverything: () => boolean;
-  /** Whether the stored pieces may include those of a later snapshot that this host is fetching. */
-  readonly isFetching: () => boolean;
   readonly clock: Pick<LoopClock, "after" | "arrived">;
   readonly log: Log;
   readonly onMissing: (isMissing: boolean) => void;
@@ -108,8 +107,9 @@ export class SnapshotService implements Service {
 
   /** After a failure they stay until the next start or epoch. */
   async #removeOrphans(): Promise<void> {
-    const { store, isFetching, log } = this.#deps;
-    if (isFetching()) return;
+    const { store, network, newest, log } = this.#deps;
+    // The pieces may be those of a later epoch's snapshot, whose transfer a restart has interrupted.
+    if (newest !== network) return;
     await removeOrphanedPieces(store).catch((error: unknown) =>
       log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
     );

@@ -101,9 +101,8 @@ export const epochsFeature: Feature<{
   readonly refounding: RefoundingService;
 }> = {
   open({ host, storage, role, writer }) {
-    const { config, nodeKey, registers, catchUp, verifier, fatal, advanceEpoch } = host;
-    const { network, newest, store, hops, content, metrics } = storage;
-    const laterEpochAfter = newest.parent?.at.commit.index ?? 0;
+    const { config, nodeKey, registers, verifier, fatal, advanceEpoch } = host;
+    const { network, store, hops, content, metrics } = storage;
     const deps = { ...storage, config, verifier, fatal, advanceEpoch, writer };
     return {
       network,
@@ -116,10 +115,6 @@ export const epochsFeature: Feature<{
         history: config.retain.history,
         nodeKey: nodeKey.publicKey,
         hasEverything: () => content.isComplete && registers.isComplete,
-        // The pieces of a transfer that a restart interrupted are kept too.
-        isFetching: () =>
-          catchUp.transfer !== undefined ||
-          laterEpochAfter > role.state.commit.index + config.sync.replay_max,
         clock: systemClock,
         onMissing: (isMissing) => metrics.snapshotMissing.set(Number(isMissing)),
       }),

@@ -173,7 +173,7 @@ export class CatchUp {
   async #fetch(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
     const isDiskFailing = this.#deps.ports.clock.elapsedMs() < this.#storeFailedMs + storeRetryMs;
     const isOptional = item.kind === "offer" || item.kind === "history";
-    return isDiskFailing && isOptional ? ok({ kind: "empty" }) : performRequest(item, context);
+    return isDiskFailing && isOptional ? ok({ kind: "discarded" }) : performRequest(item, context);
   }
 
   #contextOf(
@@ -255,7 +255,7 @@ export class CatchUp {
       this.#storeFailedMs = this.#deps.ports.clock.elapsedMs();
       const what = item.kind === "history" ? "old batches" : "the snapshot";
       if (this.#mayWarn(what)) log.error({ reason: String(failure.cause) }, `cannot store ${what}`);
-      return { kind: "empty" };
+      return { kind: "discarded" };
     }
     if (!(failure instanceof RequestFailure)) throw failure;
     const error = failure.cause;

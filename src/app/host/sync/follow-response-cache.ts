@@ -32,13 +32,19 @@ export class FollowResponseCache {
    */
   after(commit: number, note: string | undefined, requester: Requester = {}): Promise<Uint8Array> {
     const key = `${commit} ${this.#batches.tip?.index ?? 0} ${requester.bytesMax}`;
-    const cached = this.#cache.get(key);
-    const isHit = cached !== undefined && cached.note === note;
-    const bytes = isHit ? cached.bytes : this.#build(commit, note, requester);
-    this.#cache.set(key, { note, bytes });
-    // A failed response is built again for the next request.
-    bytes.catch(() => this.#cache.delete(key));
-    return bytes;
+    const cached = (): Promise<Uint8Array> | undefined => {
+      const response = this.#cache.get(key);
+      return response?.note === note ? response?.bytes : undefined;
+    };
+    const build = (): Promise<Uint8Array> => {
+      const bytes = this.#build(commit, note, requester.bytesMax);
+      this.#cache.set(key, { note, bytes });
+      // A failed response is built again for the next request.
+      bytes.catch(() => this.#cache.delete(key));
+      return bytes;
+    };
+    // Only a build that has started is shared. Otherwise one client's queue would hold up the others.
+    return cached() ?? this.#limiter.run(requester.client ?? "", () => cached() ?? build());
   }
 
   /**
@@ -52,12 +58,8 @@ export class FollowResponseCache {
     return encode(newest === undefined ? commitHeaders : [...commitHeaders, [null, newest]]);
   }
 
-  async #build(
-    commit: number,
-    note: string | undefined,
-    { client = "", bytesMax }: Requester,
-  ): Promise<Uint8Array> {
-    const range = await this.#limiter.run(client, () => this.#batches.range(commit, bytesMax));
+  async #build(commit: number, note: string | undefined, bytesMax?: number): Promise<Uint8Array> {
+    const range = await this.#batches.range(commit, bytesMax);
     return encode([this.#batches.protocolAt(commit + 1).rangeValue(range), note ?? null]);
   }
 }

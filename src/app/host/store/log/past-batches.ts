@@ -84,7 +84,12 @@ export class PastBatches {
     if (last === undefined) return;
     const log = await this.log;
     const entries = batches.map((batch) => appendBatch(log, batch));
-    await log.sync();
+    await log.sync().catch(async (error: unknown) => {
+      // A log never retries a failed sync. Opening it again recovers its end.
+      await log.close().catch(() => undefined);
+      this.#log = undefined;
+      throw error;
+    });
     if (certificate !== undefined)
       entries.push([logKeys.certificate(certificate.index), certificate.bytes]);
     this.#state.write(entries, [
