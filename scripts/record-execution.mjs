@@ -1,7 +1,10 @@
 // Freezes what a release executes, for test/core/mirror/frozen-execution.test.ts: node scripts/record-execution.mjs RELEASE.
 // RELEASE is a name in test/support/frozen/releases.ts. Run `npm run build` first. The script builds the release from
 // git. That build records the histories that it is the first to support and that have no recording yet. It then executes
-// the recordings of earlier releases, and the script fails if it computes anything else.
+// the recordings of earlier releases, and the script fails if it computes anything else. The newest release also
+// records its constants.
+import { existsSync, writeFileSync } from "node:fs";
+import { constantsFileOf, constantsOf } from "../dist/test/support/frozen/constants.js";
 import { histories } from "../dist/test/support/frozen/histories.js";
 import {
   readIndex,
@@ -49,6 +52,11 @@ try {
   const engine = await loadEngine(release, built.directory);
   await record(engine);
   await confirm(engine);
+  const constantsFile = constantsFileOf(release.name);
+  if (release === releases.at(-1) && !existsSync(constantsFile)) {
+    const constants = await constantsOf(built.directory, release.protocol);
+    writeFileSync(constantsFile, `${JSON.stringify(constants, undefined, 2)}\n`);
+  }
 } finally {
   await built.remove();
 }

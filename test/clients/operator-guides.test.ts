@@ -47,11 +47,15 @@ function newcomer(): void {
     const terminal = clone("readme");
     await put(join(terminal.directory, "docs/a.deb"), debOf("demo", "1"));
     const [install = "", serve = "", ...rest] = page.next();
+    const [mirror = "", get = ""] = page.next().map((line) => line.replace(/ +#.*/, ""));
     const [, LINK = ""] =
       /smalti get '(.+)'/.exec(await follow(terminal, [install, serve], { DIR: "docs" })) ?? [];
-    await follow(terminal, rest, { LINK });
+    const untilExported = "until [ -f mirror/README.md ]; do kill -0 $! || exit; sleep 0.1; done";
+    const exporting = `(${mirror.replace("/srv/", "")} & ${untilExported}; kill $!; wait)`;
+    await follow(terminal, [exporting, `(mkdir plain && cd plain && ${get})`, ...rest], { LINK });
     page.next();
-    assert.equal(readFileSync(join(terminal.directory, "copy/README.md"), "utf8"), readme);
+    for (const directory of ["copy", "mirror"])
+      assert.equal(readFileSync(join(terminal.directory, directory, "README.md"), "utf8"), readme);
     assert.match(
       readFileSync(join(terminal.directory, "copy/dists/stable/InRelease"), "utf8"),
       /PGP SIGNATURE/,

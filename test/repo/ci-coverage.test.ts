@@ -62,10 +62,10 @@ function titlesInCi(name: string): readonly string[] {
   return titles;
 }
 
-/** Whether CI runs any test of a file. Loading a file takes time, and most have no long tests. */
+/** Whether CI runs any test of a file. Loading a file takes time, and most skip no tests. */
 function runsInCi(name: string): boolean {
   if (scopesInCi(name).length === 0) return false;
-  return !sourceOf(name).includes('"long"') || titlesInCi(name).length > 0;
+  return !/"long"|isLong|skip|todo/.test(sourceOf(name)) || titlesInCi(name).length > 0;
 }
 
 function isCheckedInCi({ test: name, title, story }: Mutant): boolean {

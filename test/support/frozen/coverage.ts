@@ -1,14 +1,9 @@
-// Measures which parts of the execution code a replay runs. The source files also have code for clients and writers, so
-// the measurement runs on a bundle of the engine, from which the bundler has removed all that the engine cannot reach.
+// Measures which parts of the execution code a replay runs.
 
-import { mkdtemp, readFile, rm } from "node:fs/promises";
 import type { Profiler } from "node:inspector";
 import { Session } from "node:inspector/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
-import { build, type Plugin } from "esbuild";
 import { defined } from "../../../src/core/base/index.ts";
+import { bundleEngine, sectionsOf, withBundleFile } from "./bundle.ts";
 import type { Engine } from "./engine.ts";
 
 /** The coverage of one source file. Sizes are in characters, without white space. */
@@ -19,29 +14,6 @@ export interface FileCoverage {
   readonly executedSize: number;
   /** The named functions that never ran. Anonymous ones only count towards the sizes. */
   readonly neverRun: readonly string[];
-}
-
-/** Adapters load native code, which cannot be bundled. */
-const externalAdapters: Plugin = {
-  name: "external-adapters",
-  setup: ({ onResolve }) =>
-    onResolve({ filter: /\/io\// }, ({ path, resolveDir }) => ({
-      path: pathToFileURL(join(resolveDir, path)).href,
-      external: true,
-    })),
-};
-
-async function bundleEngine(outfile: string): Promise<string> {
-  await build({
-    entryPoints: [fileURLToPath(new URL("./engine.js", import.meta.url))],
-    absWorkingDir: fileURLToPath(new URL("../../../src/core", import.meta.url)),
-    outfile,
-    bundle: true,
-    format: "esm",
-    platform: "node",
-    plugins: [externalAdapters],
-  });
-  return readFile(outfile, "utf8");
 }
 
 async function blockCoverage(run: () => Promise<void>): Promise<Profiler.ScriptCoverage[]> {
@@ -104,10 +76,7 @@ function byFile(bundle: string, reported: readonly Profiler.FunctionCoverage[]):
       ? [{ name: functionName.replace(/(?<=[a-z])\d$/, ""), offset: whole.startOffset }]
       : [],
   );
-  // The bundler names each file in a comment. Only the last such comment precedes its code, and others its imports.
-  const headings = [...bundle.matchAll(/^\/\/ (\S+)\.js$/gm)];
-  const sections = headings.map(({ 0: heading, 1: file = "", index }, i) => {
-    const [start, end] = [index + heading.length, headings[i + 1]?.index ?? bundle.length];
+  return sectionsOf(bundle).map(({ file, start, end }) => {
     const own = neverRun.filter(({ offset }) => offset >= start && offset < end);
     return {
       file,
@@ -116,24 +85,16 @@ function byFile(bundle: string, reported: readonly Profiler.FunctionCoverage[]):
       neverRun: [...new Set(own.map(({ name }) => name))],
     };
   });
-  return [...new Map(sections.map((section) => [section.file, section])).values()];
 }
 
 /** Calls `replay` with a copy of the current engine, and returns V8's block coverage of that copy. */
 export async function measureCoverage(
   replay: (engine: Engine) => Promise<void>,
 ): Promise<readonly FileCoverage[]> {
-  const directory = await mkdtemp(join(tmpdir(), "smalti-coverage-"));
-  try {
-    const file = join(directory, "engine.mjs");
-    const bundle = await bundleEngine(file);
-    const scripts = await blockCoverage(async () => {
-      const { currentEngine } = await import(pathToFileURL(file).href);
-      await replay(currentEngine);
-    });
-    const script = scripts.find(({ url }) => url.endsWith("/engine.mjs"));
-    return byFile(bundle, defined(script, "the coverage of the bundle").functions);
-  } finally {
-    await rm(directory, { recursive: true });
-  }
+  const bundle = await bundleEngine();
+  const scripts = await withBundleFile(bundle, (url) =>
+    blockCoverage(async () => replay((await import(url)).currentEngine)),
+  );
+  const script = scripts.find(({ url }) => url.endsWith("/engine.mjs"));
+  return byFile(bundle, defined(script, "the coverage of the bundle").functions);
 }
