@@ -111,9 +111,9 @@ class Tally {
   /** Counts a result. Returns it, or undefined if it comes from a second run that is equal to the first. */
   count({ firstTrace }: Run, result: SeedResult): SeedResult | undefined {
     const { seed, options, trace, failure, reached, misbehaviours } = result;
-    if (firstTrace === trace) return undefined;
+    if (firstTrace === trace && failure === undefined) return undefined;
     if (firstTrace !== undefined) {
-      const mismatch = { ...result, failure: "D: two runs of the same seed differ" };
+      const mismatch = { ...result, failure: failure ?? "D: two runs of the same seed differ" };
       this.failures.push(mismatch);
       return mismatch;
     }

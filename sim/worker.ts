@@ -20,9 +20,7 @@ function runJob(job: Job): Promise<SeedReport> {
 
 async function runConsensusJob({ seed, options }: Job): Promise<SeedReport> {
   const outcome = await runPlan(planOf(seed, options));
-  // Memory is measured after a garbage collection, so the moment at which it ends a seed may vary.
-  const trace = outcome.expected?.fault ?? outcome.trace;
-  const { failure, simulatedMs, reached, misbehaviours, messages, heights } = outcome;
+  const { failure, simulatedMs, trace, reached, misbehaviours, messages, heights } = outcome;
   const expected = outcome.expected === undefined ? [] : [`open fault: ${outcome.expected.fault}`];
   const states = {
     reached: [...reached.keys(), ...expected],

@@ -16,6 +16,16 @@ export const boundaryValues = [
 /** Values that it keeps of each length, to put them into other fields later. */
 const rememberedMax = 64;
 
+const isSignatureLine = (line: string): boolean => line.startsWith("— ");
+
+/** Replaces the signature at the end of a note's line. */
+function resigned(line: string): string {
+  return line.replace(/\S+$/, (base64) => {
+    const head = Buffer.from(base64, "base64").subarray(0, -forgedSignature.length);
+    return Buffer.concat([head, forgedSignature]).toString("base64");
+  });
+}
+
 /**
  * Alters one field of any encoded message or response, at any depth, and signs it again. It knows no format, so it also
  * covers every field that a later one adds.
@@ -98,8 +108,10 @@ export class Rewriter {
     const at = this.#random.below(lines.length);
     const line = lines[at] ?? "";
     const renumbered = line.replace(/\d{1,9}/, (digits) => String(this.#number(Number(digits))));
-    return lines
-      .toSpliced(at, 1, ...(this.#pick([[], [line, line], [renumbered]]) ?? []))
-      .join("\n");
+    const altered = lines.toSpliced(at, 1, ...(this.#pick([[], [line, line], [renumbered]]) ?? []));
+    if (isSignatureLine(line)) return altered.join("\n");
+    // One writer may stand in for all. If it is Byzantine, only the count of signers is wrong.
+    const only = this.#random.chance(0.5) ? this.#pick(lines.filter(isSignatureLine)) : undefined;
+    return altered.map((one) => (isSignatureLine(one) ? resigned(only ?? one) : one)).join("\n");
   }
 }

@@ -19,8 +19,6 @@ export class Clients {
   readonly #random: Prng;
   readonly paths: SharedPaths;
   #count = 0;
-  /** Message → the process that accepted it. */
-  readonly #accepted = new Map<string, { writer: SimWriter; incarnation: number }>();
 
   constructor(world: World, random: Prng) {
     this.#world = world;
@@ -74,17 +72,7 @@ export class Clients {
     this.#world.submitted.set(text, writer.id);
     if (writer.append(Buffer.from(text)) === undefined) return undefined;
     if (writer.isHonest) this.#world.submittedMs.set(text, this.#world.scheduler.nowMs);
-    this.#accepted.set(text, { writer, incarnation: writer.incarnation });
     return text;
-  }
-
-  /** Every message that an honest writer has accepted is ordered, unless that writer has stopped since. */
-  checkOrdered(): void {
-    const { check } = this.#world;
-    const ordered = new Set(check.messages);
-    for (const [text, { writer, incarnation }] of this.#accepted)
-      if (writer.isHonest && writer.incarnation === incarnation && !ordered.has(text))
-        return check.fail("L", `"${text.trimEnd()}" is never ordered`);
   }
 
   /**

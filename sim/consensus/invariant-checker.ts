@@ -4,6 +4,7 @@ import {
   type AcceptedBatch,
   type Certificate,
   messagesOf,
+  type Segment,
 } from "../../src/core/consensus/index.ts";
 import { verifyNote } from "../../src/core/crypto/index.ts";
 import {
@@ -13,16 +14,11 @@ import {
   type MirrorEvent,
   messageKinds,
 } from "../../src/core/mirror/index.ts";
-import { isPbftMessage } from "../../src/core/pbft/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
-import { decodeMessage, unwrapRelayed } from "./messages.ts";
-import {
-  countSigners,
-  lastSignedPosition,
-  readSignedStatement,
-  readViewChange,
-} from "./signed-statements.ts";
+import { AcceptedRequests } from "./accepted-requests.ts";
+import { countSigners, lastSignedPosition } from "./signed-statements.ts";
+import { SigningChecker } from "./signing-checker.ts";
 import type {
   HostInfo,
   HostObserver,
@@ -76,16 +72,12 @@ export class InvariantChecker implements HostObserver {
   readonly #roots = new Map<number, string>();
   readonly #heights: string[] = [];
   readonly #outcomes = new Map<Digest, string>();
-  /** `author/slot` → digest signed for that slot. A slot is a round, a vote, or `c` and the size of a checkpoint. */
-  readonly #signed = new Map<string, string>();
-  readonly #sentRound = new Map<string, number>();
-  /** Host → the highest view for which it signed a view change. Bound: one per writer. */
-  readonly #movedToView = new Map<string, number>();
+  readonly #signing = new SigningChecker((invariant, detail) => this.fail(invariant, detail));
+  readonly #requests = new AcceptedRequests();
   /** Certificates that were checked before. */
   readonly #certificates = new Set<string>();
   /** `host/incarnation` → size of its newest certified checkpoint. */
   readonly #certifiedSize = new Map<string, number>();
-  #lastFrame: Uint8Array | undefined;
   /** Application messages in the canonical order. */
   readonly messages: string[] = [];
   readonly #indices = new Map<string, number>();
@@ -150,6 +142,7 @@ export class InvariantChecker implements HostObserver {
     },
   ): void {
     if (!host.isHonest) return;
+    this.#requests.onExecuted(batch);
     let index = position.firstMessage;
     for (const { text, ticket, author } of messagesIn(batch, position.appends)) {
       if (index === this.messages.length) this.#appendMessage(text, author);
@@ -309,37 +302,10 @@ export class InvariantChecker implements HostObserver {
       this.fail("I15", `${host.id} banned the honest writer ${peer}: ${code}`);
   }
 
-  /** I4: no honest key signs two statements for one slot, even across restarts. I5: nor a vote in a view that it left. */
   sent(host: WriterInfo, frame: Uint8Array): void {
-    // A broadcast passes the same frame for each peer.
-    if (frame === this.#lastFrame) return;
-    this.#lastFrame = frame;
-    const inner = unwrapRelayed(frame);
-    if (!isPbftMessage(inner)) this.#checkCosignature(host, inner);
-    const movedTo = this.#movedToView.get(host.id) ?? 0;
-    const change = readViewChange(inner);
-    if (change?.author === host.author)
-      this.#movedToView.set(host.id, Math.max(movedTo, change.view));
-    const signed = readSignedStatement(inner);
-    if (signed?.author !== host.author) return;
-    const { slot, digest, position, view = movedTo } = signed;
-    const isNew = !this.#signed.has(`${host.author}/${slot}`);
-    if (isNew && view < movedTo && !this.#world.hadDiskFault(host))
-      this.fail("I5", `${host.id} signed ${slot} after its view change to ${movedTo}`);
-    if (!this.#recordOnce(this.#signed, `${host.author}/${slot}`, digest))
-      this.fail("I4", `${host.id} signed two statements for ${slot}`);
-    this.#sentRound.set(host.id, Math.max(this.#sentRound.get(host.id) ?? 0, position));
-  }
-
-  #checkCosignature(host: WriterInfo, frame: Uint8Array): void {
-    const message = decodeMessage(frame);
-    if (!message.ok)
-      return this.fail("I4", `${host.id} sent an unreadable message: ${message.error.code}`);
-    if (message.value.type !== "cosignature") return;
-    const { size, root } = message.value;
-    const cosigned = `${host.author}/c${size}`;
-    if (!this.#recordOnce(this.#signed, cosigned, Buffer.from(root).toString("hex")))
-      this.fail("I4", `${host.id} cosigned two roots of size ${size}`);
+    const { id, author } = host;
+    const hadDiskFault = this.#world.hadDiskFault(host);
+    this.#signing.sent({ id, keys: `w${author}`, author, hadDiskFault }, frame);
   }
 
   /**
@@ -354,7 +320,7 @@ export class InvariantChecker implements HostObserver {
         "I26",
         `${host.id} knows that ${certified} leaves are certified, and proves ${proven}`,
       );
-    const sent = this.#sentRound.get(host.id) ?? 0;
+    const sent = this.#signing.sentPosition(host.id);
     const known = lastSignedPosition(recovery, host.author);
     if (!recovery.maySign) return this.#world.sometimes("a host that may not sign after a restart");
     if (known < sent && !this.#world.mayForget(host))
@@ -380,6 +346,16 @@ export class InvariantChecker implements HostObserver {
       const line = lines.find((entry, i) => entry !== other[i]) ?? "a missing line";
       this.fail("I9", `${host.id}: a different state at commit ${commit}: ${line.slice(0, 200)}`);
     }
+  }
+
+  submitted(host: HostInfo, segment: Segment): void {
+    if (host.isHonest) this.#requests.onAccepted(host, segment);
+  }
+
+  /** Every request that an honest writer has accepted is ordered, unless that writer has stopped since. */
+  checkOrdered(): void {
+    const { lost } = this.#requests;
+    if (lost !== undefined) this.fail("L", lost);
   }
 
   /** I8: every acknowledged message is at the index that its client was given. */

@@ -4,8 +4,12 @@ import type { Stress } from "./stress.ts";
 import type { World } from "./world.ts";
 
 /** Starts to measure the honest hosts of a world with one committee. */
-export function measureUsage(world: World, { bulkBytes }: Stress): Usage {
-  const { scheduler, links, http, plan, check } = world;
+export function measureUsage(
+  world: World,
+  { bulkBytes }: Stress,
+  fail: (check: string, detail: string) => void,
+): Usage {
+  const { scheduler, links, http, plan } = world;
   // Each Byzantine writer may fill two messages in every round that hosts keep, and each writer its quota of suspended ones.
   const rounds = limits.gcRounds + limits.roundsAheadMax;
   const byzantineBytes = plan.corrupt.size * 2 * rounds * limits.payloadBytesMax;
@@ -17,7 +21,7 @@ export function measureUsage(world: World, { bulkBytes }: Stress): Usage {
     peers: plan.n - 1,
     payloadBytes: () => bulkBytes,
     retainedBytesMax: () => byzantineBytes + plan.n * (limits.suspendedBytesMax + bulkBytes),
-    fail: (name, detail) => check.fail(name, detail),
+    fail,
   });
   for (const writer of world.honestWriters) {
     const { id, outgoing } = writer;

@@ -33,12 +33,19 @@ const dagFaults: readonly OpenFault[] = [
   },
 ];
 
-/** Returns the name of the open fault that explains a failure, if one does. */
+/** The name of an open fault, and the failure that it caused. */
+export interface ExpectedFailure {
+  readonly fault: string;
+  readonly failure: string;
+}
+
+/** Returns the name of the open fault that explains an exceeded bound, if one does. `detail` begins with the host. */
 export function openFaultBehind(
-  failure: string,
+  failed: string,
+  detail: string,
   { plan, misbehaviours }: Omit<Observation, "host">,
 ): string | undefined {
-  const [, failed, host = ""] = /^(\S+) [^:]*: (\S+)/.exec(failure) ?? [];
+  const [host = ""] = detail.split(" ");
   const faults = plan.consensus === "dag" ? dagFaults : [];
   return faults.find(
     ({ checks, explains }) =>

@@ -9,7 +9,7 @@ import { Clients } from "./clients.ts";
 import { Liveness } from "./liveness.ts";
 import { measureUsage } from "./measure-usage.ts";
 import { Nemesis } from "./nemesis.ts";
-import { openFaultBehind } from "./open-faults.ts";
+import { type ExpectedFailure, openFaultBehind } from "./open-faults.ts";
 import type { Plan } from "./plan.ts";
 import type { SimWriter } from "./sim-writer.ts";
 import { World } from "./world.ts";
@@ -19,8 +19,8 @@ export interface Outcome {
   readonly plan: Plan;
   /** Undefined if every invariant held. */
   readonly failure: string | undefined;
-  /** The name of an open fault of the algorithm, and the failure that it caused. Such a seed ends early, and passes. */
-  readonly expected: { readonly fault: string; readonly failure: string } | undefined;
+  /** The first bound on usage that an open fault of the algorithm exceeded. The seed goes on, with all other checks. */
+  readonly expected: ExpectedFailure | undefined;
   /** `undefined` for a seed without stress. */
   readonly usage: UsagePeaks | undefined;
   readonly simulatedMs: number;
@@ -58,11 +58,6 @@ const quorumLoss = { settleMs: 3000, forMs: 6000 };
 const commitGapMax = 200;
 /** Time within which a healthy host obtains what is certified, milliseconds. */
 const settleMs = 4000;
-const queueLimits = {
-  waitingBlocks: 13 * (limits.suspendedBlocksMax + 8 * 13),
-  graphBlocks: 20_000,
-  pendingBytes: limits.pendingPayloadBytesMax,
-};
 
 /**
  * Runs a plan: first the fault phase, with all its faults. Then only a core quorum is healed, which must converge and
@@ -75,7 +70,13 @@ export function runPlan(plan: Plan, watch?: (world: World) => void): Promise<Out
 
 async function runWorld(world: World, watch?: (world: World) => void): Promise<Outcome> {
   const { plan } = world;
-  const usage = plan.stress && measureUsage(world, plan.stress);
+  let expected: ExpectedFailure | undefined;
+  const onExceeded = (name: string, detail: string): void => {
+    const fault = openFaultBehind(name, detail, world);
+    if (fault === undefined) world.check.fail(name, detail);
+    else expected ??= { fault, failure: `${name}: ${detail}` };
+  };
+  const usage = plan.stress && measureUsage(world, plan.stress, onExceeded);
   const trace = createHash("sha256");
   const { scheduler, check, links } = world;
   links.conditions = { ...plan.conditions };
@@ -117,7 +118,8 @@ async function runWorld(world: World, watch?: (world: World) => void): Promise<O
   trace.update(`${check.commits} ${check.messages.join()}`);
   return {
     plan,
-    ...verdictOf(world),
+    failure: check.failure,
+    expected,
     usage: usage?.peaks,
     simulatedMs: scheduler.nowMs,
     events: scheduler.count,
@@ -134,23 +136,27 @@ async function runWorld(world: World, watch?: (world: World) => void): Promise<O
   };
 }
 
-async function checkEnd(
-  { check }: World,
-  clients: Clients,
-  usage: Usage | undefined,
-): Promise<void> {
+async function checkEnd(world: World, clients: Clients, usage: Usage | undefined): Promise<void> {
+  const { check } = world;
   clients.paths.check();
   if (check.failure !== undefined || usage === undefined) return;
-  clients.checkOrdered();
+  check.checkOrdered();
+  await usage.checkReleased(() => passHorizon(world, clients));
   await usage.checkHeap();
 }
 
-function verdictOf(world: World): Pick<Outcome, "failure" | "expected"> {
-  const { failure } = world.check;
-  const fault = failure && openFaultBehind(failure, world);
-  return failure && fault
-    ? { failure: undefined, expected: { fault, failure } }
-    : { failure, expected: undefined };
+/** Orders small messages, one at a time, until no algorithm needs what came before them. */
+async function passHorizon(world: World, clients: Clients): Promise<void> {
+  const { scheduler, check, honestWriters, plan } = world;
+  const until = check.messages.length + limits.gcRounds + 40;
+  const endMs = scheduler.nowMs + 300_000;
+  while (check.messages.length < until && scheduler.nowMs < endMs) {
+    const count = check.messages.length;
+    const [writer] = world.random.shuffled(honestWriters.filter((one) => one.acceptsRequests));
+    if (writer !== undefined) clients.append(writer);
+    await scheduler.run(scheduler.nowMs + 5000, () => check.messages.length === count);
+  }
+  await scheduler.run(scheduler.nowMs + (plan.stress?.slackMs ?? 0), () => true);
 }
 
 /** Plans the fault of a crash-matrix run. The host crashes or stops, and is started again within a second. */
@@ -190,8 +196,13 @@ function findExceededBound(vitals: WriterVitals): string | undefined {
     ...vitals.own,
     pendingBytes: vitals.pendingBytes,
   };
-  for (const name of ["waitingBlocks", "graphBlocks", "pendingBytes"] as const)
-    rows.push({ name, size: sizes[name] ?? 0, most: queueLimits[name] });
+  const queueLimits = {
+    waitingBlocks: 13 * (limits.suspendedBlocksMax + 8 * 13),
+    graphBlocks: 20_000,
+    pendingBytes: limits.pendingPayloadBytesMax + limits.messageBytesMax,
+  };
+  for (const [name, most] of Object.entries(queueLimits))
+    rows.push({ name, size: sizes[name] ?? 0, most });
   const row = rows.find(({ size, most }) => size > most);
   return row && `${row.size} of ${row.name}, not ${row.most}`;
 }
@@ -221,14 +232,16 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   for (const host of hosts) void host.boot();
   await scheduler.run(scheduler.nowMs + 6000, afterEach);
   const healedMs = scheduler.nowMs;
+  const healedLeaves = Math.max(...core.map((host) => host.machine?.state.log.size ?? 0));
   await requireProgress(world, clients, { core, afterEach });
   const endMs = Math.max(scheduler.nowMs + 8000, plan.stormMs + plan.healMs);
   await scheduler.run(endMs - settleMs, afterEach);
   if (world.check.failure !== undefined) return;
-  const certified = Math.max(...core.map((host) => host.head?.due.size ?? 0));
+  // An update was published since the network healed, which makes a checkpoint due.
+  const leaves = Math.max(healedLeaves + 1, ...core.map((host) => host.head?.due.size ?? 0));
   const messages = world.check.messages.length;
   await scheduler.run(endMs + (plan.stress?.slackMs ?? 0), afterEach);
-  if (world.check.failure === undefined) checkConvergence(world, hosts, { certified, messages });
+  if (world.check.failure === undefined) checkConvergence(world, hosts, { leaves, messages });
   world.check.checkConvictions(hosts, healedMs);
 }
 
@@ -308,12 +321,12 @@ function submitMore(world: World, clients: Clients, core: readonly SimWriter[]):
 
 /**
  * I8, I9, I23: the healed hosts are at nearly the same commit, have every message that was ordered {@link settleMs}
- * ago, and have a checkpoint at least as large as the newest certified one of that time.
+ * ago, and have a certified checkpoint of at least `leaves`.
  */
 function checkConvergence(
   { check }: World,
   hosts: World["honest"],
-  { certified, messages }: { readonly certified: number; readonly messages: number },
+  { leaves, messages }: { readonly leaves: number; readonly messages: number },
 ): void {
   for (const host of hosts) {
     if (host.machine === undefined) return check.fail("I23", `${host.id} is down: ${host.halted}`);
@@ -322,9 +335,9 @@ function checkConvergence(
   const commits = hosts.map((host) => host.machine?.state.commit.index ?? 0);
   if (Math.max(...commits) - Math.min(...commits) > commitGapMax)
     check.fail("I23", `hosts did not converge: ${summarise(hosts)}`);
-  const behind = hosts.filter((host) => (host.head?.due.size ?? 0) < certified);
+  const behind = hosts.filter((host) => (host.head?.due.size ?? 0) < leaves);
   if (behind.length > 0)
-    check.fail("I23", `${certified} leaves are certified, but not served by: ${summarise(behind)}`);
+    check.fail("I23", `${leaves} leaves are not proven by: ${summarise(behind)}`);
   const counts = hosts.map((host) => host.machine?.state.messages ?? 0);
   if (counts.some((count) => count < messages || count > check.messages.length))
     check.fail(

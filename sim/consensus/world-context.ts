@@ -1,7 +1,7 @@
 import type { Verdict } from "../../src/core/accountability/index.ts";
 import type { Author, Digest, Prng } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
-import type { AcceptedBatch, Certificate } from "../../src/core/consensus/index.ts";
+import type { AcceptedBatch, Certificate, Segment } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import type { Appended, DueRecord, MirrorEvent } from "../../src/core/mirror/index.ts";
 import type { HostRecovery, WriterHost } from "../../src/core/replica/index.ts";
@@ -56,6 +56,7 @@ export interface HostObserver {
   found(host: HostInfo, evidence: Verdict): void;
   convicted(host: HostInfo, evidence: ProvenOffence): void;
   disconnected(host: HostInfo, peer: Author, code: string): void;
+  submitted(host: HostInfo, segment: Segment): void;
   sent(host: WriterInfo, frame: Uint8Array): void;
   certificate(host: HostInfo, certificate: Certificate): void;
   recovered(host: WriterInfo, recovery: HostRecovery): void;

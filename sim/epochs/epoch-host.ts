@@ -385,11 +385,14 @@ export class EpochHost implements EpochNode {
         new Archive(this.state).storeCheckpoint(effect.due.size, effect.note);
         world.certified(this, effect.due, effect.note);
         return queueMicrotask(() => this.#reconcile());
+      case "evidence":
+        return world.accused(this, effect.verdict);
       case "execution-paused":
         this.push({ type: "changes-stored" });
         return this.#followerLoop?.push({ type: "changes-stored" });
       case "mirror":
         failOnSkip(effect.event);
+        if (effect.event.type === "convicted") world.accused(this, effect.event.conviction);
         if (effect.event.type === "epoch-ended") world.ended(this, effect.event.next);
         if (effect.event.type === "membership") queueMicrotask(() => this.#reconcile());
         return;

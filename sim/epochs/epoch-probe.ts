@@ -31,7 +31,7 @@ export async function probeNetwork(world: EpochWorld): Promise<void> {
   world.compareStates();
 }
 
-/** Every honest writer accepts a message. Every honest host executes them, and has the newest checkpoint. */
+/** Every honest writer accepts a message. Every honest host executes them, and has a checkpoint of them. */
 async function probeOrder(world: EpochWorld): Promise<void> {
   const members = (): readonly EpochHost[] =>
     runningHosts(world).filter(
@@ -49,9 +49,21 @@ async function probeOrder(world: EpochWorld): Promise<void> {
     "messages are not ordered",
     () => world.unordered.length === 0 && world.executedTexts > before,
   );
+  await requireCheckpoint(world);
   const messages = world.newest.machine?.state.messages ?? 0;
   const certified = world.newest.head?.due.size ?? 0;
   const hasThem = ({ machine, head }: EpochHost): boolean =>
     (machine?.state.messages ?? 0) >= messages && (head?.due.size ?? 0) >= certified;
   await requireStep(world, "a host does not follow", () => runningHosts(world).every(hasThem));
+}
+
+/** All that is executed gets certified. A checkpoint that nobody awaits is due only with a later batch. */
+async function requireCheckpoint(world: EpochWorld): Promise<void> {
+  const leaves = world.newest.machine?.state.log.size ?? 0;
+  await requireStep(world, `${leaves} leaves are not certified`, () => {
+    const isCertified = (world.newest.head?.due.size ?? 0) >= leaves;
+    if (!isCertified) world.send();
+    return isCertified;
+  });
+  await requireStep(world, "messages are not ordered", () => world.unordered.length === 0);
 }

@@ -4,6 +4,7 @@ import type {
   EpochPosition,
   HostStore,
 } from "../../src/app/host/store/index.ts";
+import type { Verdict } from "../../src/core/accountability/index.ts";
 import type { Author, Prng } from "../../src/core/base/index.ts";
 import type { EpochConfiguration, Member, Network } from "../../src/core/committee/index.ts";
 import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
@@ -71,6 +72,8 @@ export interface EpochWorldContext {
   voidSubmissions(host: EpochNode): void;
   executed(host: EpochNode, batch: AcceptedBatch): void;
   certified(host: EpochNode, due: DueRecord, note: string): void;
+  /** Reports that a host has found or executed evidence against the host with this node key. */
+  accused(host: EpochNode, evidence: Pick<Verdict, "culprit" | "detail">): void;
   ended(host: EpochNode, next: EpochConfiguration): void;
 }
 

@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import type { Verdict } from "../../src/core/accountability/index.ts";
 import {
   type Author,
   type Digest,
@@ -22,6 +23,7 @@ import { type DueRecord, messageKinds, signChange } from "../../src/core/mirror/
 import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/index.ts";
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
+import { SigningChecker } from "../consensus/signing-checker.ts";
 import { createSignatures } from "../kernel/crypto.ts";
 import { SimHttp } from "../kernel/http.ts";
 import { type Flow, Lines } from "../kernel/lines.ts";
@@ -101,6 +103,7 @@ export class EpochWorld implements EpochWorldContext {
   /** Refounding document → ledger of the second network that it founded. */
   readonly #branches = new Map<Digest, EpochLedger>();
   readonly #lost: RefoundingPosition[] = [];
+  readonly #signing = new SigningChecker((name, detail) => this.failed.push(`${name} ${detail}`));
   readonly #trace = createHash("sha256");
   /** A writer that replays its messages of past epochs. */
   replayer: EpochReplayer | undefined;
@@ -301,9 +304,7 @@ export class EpochWorld implements EpochWorldContext {
     const banned = this.writers.find(
       ({ stage, epoch }) => stage?.self === peer && epoch === host.epoch,
     );
-    const isHonest = (node: EpochNode | undefined): boolean =>
-      node !== undefined && node !== this.replayer?.host && this.host(node.name).isHonest;
-    if (code !== undefined && isHonest(host) && isHonest(banned))
+    if (code !== undefined && this.#isHonest(host) && this.#isHonest(banned))
       this.failed.push(`I15 ${host.name} banned the honest writer ${peer}: ${code}`);
     if (banned !== undefined) this.#unlink(host, banned);
     this.later(host, 5000, () => this.connect(host));
@@ -330,6 +331,7 @@ export class EpochWorld implements EpochWorldContext {
 
   sendFrame(from: EpochNode, to: Author, frame: Uint8Array): Flow | undefined {
     this.frames++;
+    this.#checkSent(from, frame);
     const target = this.writers.find(
       ({ stage, epoch }) => stage?.self === to && epoch === from.epoch,
     );
@@ -447,6 +449,23 @@ export class EpochWorld implements EpochWorldContext {
   }
 
   // ── invariants ──
+
+  #isHonest(node: EpochNode | undefined): boolean {
+    return node !== undefined && node !== this.replayer?.host && this.host(node.name).isHonest;
+  }
+
+  #checkSent(from: EpochNode, frame: Uint8Array): void {
+    const author = from.stage?.self;
+    const id = `${from.name} in epoch ${from.epoch}`;
+    if (author !== undefined && this.#isHonest(from))
+      this.#signing.sent({ id, keys: id, author, hadDiskFault: false }, frame);
+  }
+
+  accused(host: EpochNode, { culprit, detail }: Pick<Verdict, "culprit" | "detail">): void {
+    const accused = this.hosts.find(({ member }) => member.nodeKey === culprit);
+    if (this.#isHonest(host) && this.#isHonest(accused))
+      this.failed.push(`I15 ${host.name} accuses an honest host: ${detail}`);
+  }
 
   /** Whether a host is still in a lost epoch, beyond the refounding position. It will discard everything after that. */
   #isVoid({ epoch }: EpochNode, isBeyond: (position: RefoundingPosition) => boolean): boolean {

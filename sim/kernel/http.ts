@@ -26,7 +26,7 @@ interface HttpObserver {
   /** A server begins to send a response. */
   onReply(from: string, to: string, reply: HttpReply): void;
   /** Returns what to give to the client in place of a body that has arrived. */
-  onBody(to: string, body: Uint8Array): Uint8Array;
+  onBody(from: string, to: string, body: Uint8Array): Uint8Array;
 }
 
 /** The paths between hosts. */
@@ -80,7 +80,7 @@ export class SimHttp {
       if ("code" in reply) throw new ServerError(url, 400, reply.code, "refused");
       return parse(
         { url, endpoint, params },
-        this.observer?.onBody(from, reply.body) ?? reply.body,
+        this.observer?.onBody(to, from, reply.body) ?? reply.body,
       );
     };
   }

@@ -17,6 +17,8 @@ const requests = { free: 1500, perBatch: 20 };
 const repeatsMax = 16;
 /** Copies of all payload that a writer may send to each other host: one that it pushes, and one that it serves. */
 const copiesMax = 2;
+/** Old inputs that a host may still have, for example as the last one of a peer. */
+const releasedLateMax = 8;
 /** What bounds on bytes allow besides payload. */
 const overheadBytes = 500_000;
 
@@ -27,7 +29,7 @@ const noiseBytes = 4_000_000;
 
 /** The largest share of each bound that an honest host has used. More than 1 fails the seed. */
 export type UsagePeaks = Record<
-  "retained" | "heap" | "checks" | "sent" | "requests" | "repeats",
+  "retained" | "released" | "heap" | "checks" | "sent" | "requests" | "repeats",
   number
 >;
 
@@ -55,11 +57,18 @@ interface MeteredWorld {
   fail(check: string, detail: string): void;
 }
 
+interface TrackedInput {
+  readonly memory: WeakRef<ArrayBufferLike>;
+  readonly bytes: number;
+  /** Whether its sender is. */
+  readonly isHonest: boolean;
+}
+
 /** The counters of one host. */
 class Meter {
   readonly host: MeteredHost;
   /** The large inputs that may still be in memory. */
-  inputs: { readonly memory: WeakRef<ArrayBufferLike>; readonly bytes: number }[] = [];
+  inputs: TrackedInput[] = [];
   inputBytes = 0;
   /** The value of `inputBytes` at which to look again. */
   collectAtBytes = 0;
@@ -75,10 +84,10 @@ class Meter {
   }
 
   /** Returns a copy that only the host refers to. */
-  track(input: Uint8Array): Uint8Array {
+  track(input: Uint8Array, isHonest: boolean): Uint8Array {
     if (input.length < largeBytes) return input;
     const memory = new Uint8Array(input).buffer;
-    this.inputs.push({ memory: new WeakRef(memory), bytes: input.length });
+    this.inputs.push({ memory: new WeakRef(memory), bytes: input.length, isHonest });
     this.inputBytes += input.length;
     return Buffer.from(memory);
   }
@@ -107,6 +116,7 @@ function liveBytes(): number {
 export class Usage {
   readonly peaks: UsagePeaks = {
     retained: 0,
+    released: 0,
     heap: 0,
     checks: 0,
     sent: 0,
@@ -124,7 +134,7 @@ export class Usage {
     world.http.observer = {
       onRequest: (from) => void this.#meter(from).window.requests++,
       onReply: (from, to, reply) => this.#onReply(from, to, reply),
-      onBody: (to, body) => this.#meter(to).track(body),
+      onBody: (from, to, body) => this.#meter(to).track(body, this.#isHonest(from)),
     };
   }
 
@@ -151,7 +161,7 @@ export class Usage {
   onFrame(from: string, to: string, frame: Uint8Array): Uint8Array {
     if (frame.length >= largeBytes && !this.#isHonest(from)) this.#byzantineBytes += frame.length;
     this.#meter(to).window.frames++;
-    return this.#meter(to).track(frame);
+    return this.#meter(to).track(frame, this.#isHonest(from));
   }
 
   #onReply(from: string, to: string, reply: HttpReply): void {
@@ -174,6 +184,24 @@ export class Usage {
       if (!meter.host.isHonest) continue;
       if (meter.inputBytes > meter.collectAtBytes) this.#checkMemory(meter);
       if (isWindowOver) this.#endWindow(meter);
+    }
+  }
+
+  /**
+   * Requires that the honest hosts let go of the large inputs that honest ones have sent so far, once `passHorizon` has
+   * made them old. Unlike a bound on bytes, this finds a leak however little a seed sends.
+   */
+  async checkReleased(passHorizon: () => Promise<void>): Promise<void> {
+    const old = [...this.#meters.values()]
+      .filter(({ host }) => host.isHonest)
+      .map(({ host, inputs }) => ({ host, inputs: inputs.filter(({ isHonest }) => isHonest) }));
+    if (old.every(({ inputs }) => inputs.length <= releasedLateMax)) return;
+    await passHorizon();
+    collectGarbage();
+    for (const { host, inputs } of old) {
+      const kept = inputs.filter(({ memory }) => memory.deref() !== undefined).length;
+      const detail = `${host.id} keeps ${kept} of ${inputs.length} old inputs`;
+      this.#judge("released", kept / releasedLateMax, detail);
     }
   }
 

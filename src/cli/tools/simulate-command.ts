@@ -324,7 +324,7 @@ function printOutcome(outcome: Outcome, timeline: Timeline): void {
         `an open fault of this algorithm, ${outcome.expected.fault}: ${outcome.expected.failure}`,
       ),
     );
-  else if (outcome.failure === undefined)
+  if (outcome.failure === undefined)
     printLine(
       pc.green(
         "all invariants held, and the hosts converged and made progress once the network had healed",
