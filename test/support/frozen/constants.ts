@@ -1,8 +1,10 @@
 // Recordings reach few limits, and stop short of a snapshot's name. So the values that a build has for those are frozen too.
 
+import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type * as storedSnapshots from "../../../src/app/host/store/epochs/stored-snapshots.ts";
+import type * as committee from "../../../src/core/committee/index.ts";
 import { bundleEngine, sectionsOf, withBundleFile } from "./bundle.ts";
 import { currentEngine } from "./engine.ts";
 import { readRecording } from "./recordings.ts";
@@ -14,20 +16,23 @@ export type Constants = Readonly<Record<string, number | string>>;
 export const constantsFileOf = (release: string): string =>
   fileURLToPath(new URL(`../../../../test/frozen/constants-${release}.json`, import.meta.url));
 
-/** The engine reaches these only because a genesis names an algorithm. Other packages have their own tests. */
+/** Of the algorithms, execution calls only what {@link resizedCommittees} covers. Other packages have their own tests. */
 const outsideExecution = /^(broadcast|consensus|dag|pbft)\/|\/genesis\/|node_modules\//;
 
-/** Lists a number, or those in a plain object or array, with their paths. */
-function numbersIn(value: unknown, path: string): [string, number | string][] {
-  if (typeof value === "bigint") return [[path, String(value)]];
-  if (typeof value === "number") return [[path, Number.isFinite(value) ? value : String(value)]];
+/** Lists the data in a value, with their paths. Functions and instances of other classes have none. */
+function dataIn(value: unknown, path: string): [string, number | string][] {
+  if (typeof value === "number" && Number.isFinite(value)) return [[path, value]];
+  if (/^(number|bigint|string|boolean)$/.test(typeof value) || value instanceof RegExp)
+    return [[path, String(value)]];
+  if (value instanceof Uint8Array) return [[path, Buffer.from(value).toString("hex")]];
+  if (value instanceof Set || value instanceof Map) return dataIn([...value], path);
   const isPlain = Array.isArray(value) || value?.constructor === Object;
   const members = isPlain ? Object.entries(value as object) : [];
-  return members.flatMap(([key, member]) => numbersIn(member, `${path}.${key}`));
+  return members.flatMap(([key, member]) => dataIn(member, `${path}.${key}`));
 }
 
-/** Returns the numbers that are declared at the top level of the code that execution reaches. */
-async function declaredNumbers(sourceDirectory: string): Promise<Constants> {
+/** Returns the data that are declared at the top level of the code that execution reaches. */
+async function declaredData(sourceDirectory: string): Promise<Constants> {
   const bundle = await bundleEngine(sourceDirectory);
   const own = sectionsOf(bundle).filter(({ file }) => !outsideExecution.test(file));
   const declared = own.flatMap(({ file, start, end }) =>
@@ -38,9 +43,9 @@ async function declaredNumbers(sourceDirectory: string): Promise<Constants> {
   );
   const exposed = `${bundle}\nexport const values = [${declared.map(({ name }) => name)}];`;
   const { values } = await withBundleFile(exposed, (url) => import(url));
-  const numbers = declared.flatMap(({ file, name }, i) =>
+  const data = declared.flatMap(({ file, name }, i) =>
     // The bundler appends a number to a name that several files have.
-    numbersIn(values[i], `${file} ${name.replace(/(?<=[a-z])\d$/, "")}`),
+    dataIn(values[i], `${file} ${name.replace(/(?<=[a-z])\d$/, "")}`),
   );
   const isFrozen = (path: string): boolean => {
     if (path.endsWith(" protocolVersions.newest")) return false;
@@ -48,7 +53,7 @@ async function declaredNumbers(sourceDirectory: string): Promise<Constants> {
     const [, limit] = /^base\/limits (limits\.\w+)/.exec(path) ?? [];
     return limit === undefined || new RegExp(`${limit}\\b`).test(bundle);
   };
-  return Object.fromEntries(numbers.filter(([path]) => isFrozen(path)));
+  return Object.fromEntries(data.filter(([path]) => isFrozen(path)));
 }
 
 /** Returns the digest for which writers vote, for a state of several pieces in each version. */
@@ -58,7 +63,10 @@ async function snapshotNames(sourceDirectory: string, newestProtocol: number): P
   const { algorithms, encodeState, initialState, networkOf } = currentEngine;
   const network = networkOf(readRecording("1/file-entries").genesis, algorithms);
   if (!network.ok) throw new Error(network.error.detail);
-  const stored = Array.from({ length: 9 }, (_, i) => [`u/${i}`, Buffer.alloc(100_000, i)] as const);
+  const stored = Array.from(
+    { length: 30_000 },
+    (_, i) => [`u/${String(i).padStart(5, "0")}`, Buffer.alloc(1 + (i % 61), i)] as const,
+  );
   const range = ({ start, end }: { start: string; end: string }) =>
     stored.filter(([key]) => key >= start && key < end);
   const nothing = async (): Promise<void> => undefined;
@@ -76,11 +84,51 @@ async function snapshotNames(sourceDirectory: string, newestProtocol: number): P
   return names;
 }
 
+const algorithmChoices = [
+  ...["three", "two", "dual"].map((rule) => ({
+    algorithm: "dag",
+    parameters: { rule, leadersPerRound: 1 },
+  })),
+  ...["pbft", "collector"].map((algorithm) => ({ algorithm, parameters: {} })),
+];
+
+/** Small and large committees, with every f that they tolerate, and with and without other faults. */
+const budgets = [1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 16].flatMap((n) =>
+  Array.from({ length: Math.ceil(n / 3) }, (_, f) =>
+    [0, 1, 2, 3].map((bits) => ({ n, f, c: bits & 1, k: bits >> 1 })),
+  ).flat(),
+);
+
+/** Returns digests of the configurations that execution stores when a committee gets any other size. */
+async function resizedCommittees(sourceDirectory: string, protocol: number): Promise<Constants> {
+  const load = (path: string) => import(pathToFileURL(join(sourceDirectory, path)).href);
+  const { resizeCommittee }: typeof committee = await load("core/committee/index.js");
+  const { algorithms } = await load("app/shared/genesis/index.js");
+  const digestOf = (consensus: (typeof algorithmChoices)[number]): string => {
+    const hash = createHash("sha256");
+    for (const faults of budgets)
+      for (let n = 1; n <= 64; n++) {
+        const result = resizeCommittee({ consensus, faults }, n, { algorithms, protocol });
+        hash.update(JSON.stringify(result.ok ? result.value : result.error.code));
+      }
+    return hash.digest("hex");
+  };
+  return Object.fromEntries(
+    algorithmChoices.map((choice) => [
+      `resized committees of version ${protocol}: ${[choice.algorithm, ...Object.values(choice.parameters)]}`,
+      digestOf(choice),
+    ]),
+  );
+}
+
 /** Returns the constants of the build in a checkout, which must be of 0.4.0 or later. */
 export async function constantsOf(checkout: string, newestProtocol: number): Promise<Constants> {
   const sourceDirectory = join(checkout, "dist/src");
-  return {
-    ...(await declaredNumbers(sourceDirectory)),
-    ...(await snapshotNames(sourceDirectory, newestProtocol)),
-  };
+  const parts = [
+    await declaredData(sourceDirectory),
+    await snapshotNames(sourceDirectory, newestProtocol),
+  ];
+  for (let protocol = 1; protocol <= newestProtocol; protocol++)
+    parts.push(await resizedCommittees(sourceDirectory, protocol));
+  return Object.assign({}, ...parts);
 }
