@@ -2,6 +2,7 @@
 import { editConfig } from "../support/hosts/edit-config.ts";
 import "./install.ts";
 import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
 import { mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ContentFetcher } from "../../src/app/host/content/index.ts";
@@ -22,9 +23,13 @@ import { storeIn } from "./hosts.ts";
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all(allCommands.map(({ load }) => load()));
 
-async function passEpoch(world: World): Promise<void> {
-  const directory = await world.tree(new Map([["file", `${world.model.epoch}`]]));
+async function publishFile(world: World, text: string): Promise<void> {
+  const directory = await world.tree(new Map([["file", text]]));
   await world.type("publish", directory, "tree", "--key", world.net.publisherKey);
+}
+
+async function passEpoch(world: World): Promise<void> {
+  await publishFile(world, `${world.model.epoch}`);
   await endEpoch(world);
   await sleep(10_000);
 }
@@ -143,6 +148,26 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     }
     await stop(world, "r0");
   },
+  /** r0 executes the conviction of its only source. An update precedes the pardon. */
+  async pardonedSource(world) {
+    const from = [world.host("w1").url];
+    await reconfigure(world, "r0", (home) => editConfig(home, { sync: { from } }));
+    await publishFile(world, "convicts w1");
+    await sleep(15_000);
+    assert.match(await world.type("opinion", "ls"), /convicted|corrupt/);
+    await reconfigure(world, "w1", async (home) => {
+      const file = `${home}/config/config.toml`;
+      await writeFile(file, (await readFile(file, "utf8")).replace(/^lie = .*$/m, ""));
+    });
+    await publishFile(world, "before the pardon");
+    const administrator = ["--key", world.net.administratorKey];
+    await world.type("opinion", "appeal", "w1", "--why", "an accident", ...administrator);
+    await sleep(240_000);
+    const response = await fetch(`${world.host("r0").url}/tree/file`);
+    assert.equal(await response.text(), "before the pardon");
+    await stop(world, "r0");
+    await passEpoch(world);
+  },
   async soleSource(world) {
     await stop(world, "r0");
     await passEpoch(world);
@@ -151,7 +176,8 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
 };
 
 await simulated.play(1, async () => {
-  const world = await World.start({ seed: 1, consensus: "dag" }, simulated);
+  const lie = process.argv[2] === "pardonedSource" ? "equivocate" : undefined;
+  const world = await World.start({ seed: 1, consensus: "dag", lie }, simulated);
   try {
     for (const name of world.model.writers)
       await reconfigure(world, name, (home) =>

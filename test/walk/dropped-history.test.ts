@@ -14,6 +14,7 @@ for (const [story, title] of Object.entries({
   changeList: "it has the commits of its epoch, but lacks a change list",
   split: "it follows a group that split off in a later epoch",
   lateHistory: "it fetches old change lists from a source that returns, despite a restart",
+  pardonedSource: "its only source was convicted and pardoned",
   soleSource: "one source is left",
 }))
   test(`a host starts from a snapshot if the history is gone, and ${title}`, async () => {

@@ -304,13 +304,7 @@ export class SyncLoop {
   #endVisit(visit: Visit, now: Now): void {
     const { source, wantsHistory, outcomes } = visit;
     const { nowMs } = now;
-    const history = outcomes.get("history");
-    // A source with a gap of its own has no certificate for the batches before that gap, and sends none.
-    const claimsDropped =
-      history?.kind === "empty" || (history?.kind === "refused" && history.code === "HISTORY_GONE");
-    if (history?.kind === "new" || history?.kind === "overtaken")
-      this.#history.onProgress(source, nowMs);
-    else if (wantsHistory) this.#history.onFailure(source, { claimsDropped, nowMs });
+    if (wantsHistory) this.#history.onVisitEnded(source, outcomes.get("history"), nowMs);
     if (!hasProgress(visit) && [...outcomes.values()].every(({ kind }) => kind !== "silent"))
       this.#deadlines.delete(source);
     this.#visitedCommit = now.position.progress.commit;

@@ -1,10 +1,15 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readPieceList, unfinishedTransfer } from "../../../src/app/host/store/index.ts";
+import {
+  readPieceList,
+  removeOrphanedPieces,
+  unfinishedTransfer,
+} from "../../../src/app/host/store/index.ts";
 import { SnapshotGate } from "../../../src/app/host/sync/snapshot-gate.ts";
 import { defined } from "../../../src/core/base/index.ts";
 import type { SnapshotRef } from "../../../src/core/committee/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
 import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sync/second-epoch.ts";
 
 async function gateOf() {
@@ -80,4 +85,20 @@ test("a snapshot is installed only if it is complete, and still wanted", async (
   assert.equal(unfinishedTransfer(store.state), undefined);
   assert.equal(await gate.install(snapshot, () => true), true);
   assert.equal(unfinishedTransfer(store.state)?.digest, snapshot.digest);
+});
+
+test("a host that is behind keeps the pieces that it has fetched, and no other orphans", async () => {
+  const { gate, store, snapshot, pieces, copy } = await gateOf();
+  const bytes = Buffer.from("a piece of an earlier snapshot");
+  const orphan = { digest: sha256(bytes), bytes: bytes.length };
+  await copy([snapshot]);
+  await gate.survey(snapshot, () => false);
+  await copy(pieces);
+  await gate.put(orphan, bytes);
+  const stored = () =>
+    Promise.all([snapshot, defined(pieces[0], "a piece"), orphan].map((ref) => gate.has(ref)));
+  await removeOrphanedPieces(store, { isBehind: true });
+  assert.deepEqual(await stored(), [true, true, false]);
+  await removeOrphanedPieces(store);
+  assert.deepEqual(await stored(), [false, false, false]);
 });

@@ -90,3 +90,34 @@ test("a host that keeps no old batches requests none", () => {
   host.run(60_000);
   assert.deepEqual([host.sent("history"), host.loop.isHistoryGone], [[], false]);
 });
+
+test("a joiner waits for the only source of old batches, unless that one trickles them", () => {
+  const minutesUntilGone = (bytes: number): number => {
+    const host = joiner([gone, gone, replyWith({ kind: "new", bytes }, 2000)]);
+    while (!host.loop.isHistoryGone && host.nowMs < 1_800_000) host.run(1000);
+    return Math.floor(host.nowMs / 60_000);
+  };
+  assert.deepEqual([minutesUntilGone(128_000), minutesUntilGone(100)], [30, 10]);
+});
+
+test("a claim to lack old batches outlasts an outage of its source", () => {
+  const replies = [gone, gone, silent];
+  const host = joiner(replies);
+  host.run(60_000);
+  replies[0] = silent;
+  host.run(600_000);
+  assert.equal(host.loop.isHistoryGone, true);
+});
+
+test("a reader with configured sources needs only one of them to respond", () => {
+  const host = new LoopHost({
+    position: { isWriter: false, wantsHistory: true },
+    sources: { committee: [], configured: ["c0", "c1", "c2"] },
+  });
+  host.respond = ({ source, item }) => {
+    if (source !== "c0") return silent;
+    return item.kind === "history" ? gone : empty;
+  };
+  host.run(60_000);
+  assert.equal(host.loop.isHistoryGone, true);
+});

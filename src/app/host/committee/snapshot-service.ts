@@ -108,9 +108,7 @@ export class SnapshotService implements Service {
   /** After a failure they stay until the next start or epoch. */
   async #removeOrphans(): Promise<void> {
     const { store, network, newest, log } = this.#deps;
-    // The pieces may be those of a later epoch's snapshot, whose transfer a restart has interrupted.
-    if (newest !== network) return;
-    await removeOrphanedPieces(store).catch((error: unknown) =>
+    await removeOrphanedPieces(store, { isBehind: newest !== network }).catch((error: unknown) =>
       log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
     );
   }

@@ -106,8 +106,11 @@ export function openEpochStorage(
     options.usesFormerWriters
       ? formerWriters(options.newest, archive.height(content.height + 1)?.leaf)
       : [];
-  const writers = (): readonly string[] =>
-    [...new Set([...options.sources, ...former()])].filter(isTrusted);
+  const writers = (): readonly string[] => {
+    const all = [...new Set([...options.sources, ...former()])];
+    // Content is verified anyway. Without it, a host would never execute the pardon of its only source.
+    return all.some(isTrusted) ? all.filter(isTrusted) : all;
+  };
   const others = options.newest.writers.filter(({ nodeKey }) => nodeKey !== host.nodeKey.publicKey);
   const isOutage = outageRule({
     writers: others.map(({ http }) => http),

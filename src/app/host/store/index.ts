@@ -44,6 +44,7 @@ export {
   certifiedSnapshotRecord,
   createSnapshot,
   type EpochSnapshot,
+  markFetching,
   offerSnapshot,
   readOfferedSnapshot,
   readPieceList,

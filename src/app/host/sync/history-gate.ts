@@ -75,7 +75,10 @@ export class HistoryGate {
     }
     await this.#store.past.store(verified.value.batches, verified.value.certificate);
     this.position();
-    return ok({ kind: "new", bytes: wire.length });
+    // The host waits for a source as long as it sends enough, so padding must not count.
+    const records = verified.value.batches.flatMap((batch) => batch.records);
+    const newBytes = records.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    return ok({ kind: "new", bytes: Math.min(wire.length, 2 * newBytes) });
   }
 }
 

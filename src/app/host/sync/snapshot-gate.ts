@@ -3,7 +3,7 @@ import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
 import type { OfferedSnapshot, Outcome } from "../../../core/sync/index.ts";
-import { type HostStore, readPieceList, scheduleInstall } from "../store/index.ts";
+import { type HostStore, markFetching, readPieceList, scheduleInstall } from "../store/index.ts";
 
 /** Verifies offers of snapshots, and stores their pieces. Its methods reject with the errors of the disk. */
 export class SnapshotGate {
@@ -55,6 +55,7 @@ export class SnapshotGate {
     if (!list.ok) return list;
     if (list.value.epoch !== snapshot.epoch)
       return fail("OTHER_EPOCH", "the list of pieces is of another epoch");
+    markFetching(this.#store.state, snapshot);
     const { pieces } = list.value;
     const missing: SnapshotRef[] = [];
     for (const piece of pieces) if (isStopped() || !(await this.has(piece))) missing.push(piece);

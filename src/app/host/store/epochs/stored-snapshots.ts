@@ -157,16 +157,34 @@ export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochS
 
 /**
  * Removes pieces that belong to no stored snapshot. While the list of one is damaged, or an installation is scheduled, it
- * removes nothing.
+ * removes nothing. A host that `isBehind` a later epoch also keeps those of the snapshot that it is fetching.
  */
-export function removeOrphanedPieces(stores: SnapshotStores): Promise<void> {
+export function removeOrphanedPieces(
+  stores: SnapshotStores,
+  { isBehind = false } = {},
+): Promise<void> {
   return stores.snapshots.exclusively(async () => {
-    if (stores.state.get(logKeys.transfer) === undefined) await removeOrphans(stores);
+    if (stores.state.get(logKeys.transfer) !== undefined) return;
+    await removeOrphans(stores, new Set(isBehind ? await fetchedPieces(stores) : []));
   });
 }
 
-async function removeOrphans({ state, snapshots }: SnapshotStores): Promise<void> {
-  const retained = new Set<Digest>();
+/** Records which snapshot the host is fetching, so that its pieces survive a restart. */
+export function markFetching(state: StateStore, snapshot: EpochSnapshot): void {
+  state.write([[logKeys.fetching, encodeSnapshotRef(snapshot)]]);
+}
+
+async function fetchedPieces({ state, snapshots }: SnapshotStores): Promise<readonly Digest[]> {
+  const snapshot = readSnapshotRef(state, logKeys.fetching);
+  if (snapshot === undefined) return [];
+  const list = await readPieceList(snapshots, snapshot);
+  return [snapshot, ...(list.ok ? list.value.pieces : [])].map(({ digest }) => digest);
+}
+
+async function removeOrphans(
+  { state, snapshots }: SnapshotStores,
+  retained: Set<Digest>,
+): Promise<void> {
   for (const snapshot of storedSnapshots(state)) {
     const list = await readPieceList(snapshots, snapshot);
     const history = await historyPieces(snapshots, snapshot);
