@@ -140,8 +140,8 @@ async function checkEnd(world: World, clients: Clients, usage: Usage | undefined
   const { check } = world;
   clients.paths.check();
   if (check.failure !== undefined || usage === undefined) return;
-  check.checkOrdered();
   await usage.checkReleased(() => passHorizon(world, clients));
+  check.checkOrdered();
   await usage.checkHeap();
 }
 
@@ -156,6 +156,8 @@ async function passHorizon(world: World, clients: Clients): Promise<void> {
     if (writer !== undefined) clients.append(writer);
     await scheduler.run(scheduler.nowMs + 5000, () => check.messages.length === count);
   }
+  if (check.messages.length < until)
+    check.fail("I24", `the order stalls before the horizon: ${summarise(honestWriters)}`);
   await scheduler.run(scheduler.nowMs + (plan.stress?.slackMs ?? 0), () => true);
 }
 

@@ -379,6 +379,7 @@ export class EpochHost implements EpochNode {
         return world.executed(this, batch);
       }
       case "certificate":
+        world.certificate(this, effect.certificate);
         return this.store?.batches.addCertificate(effect.certificate);
       case "certified":
         this.head = effect;

@@ -7,7 +7,7 @@ import type {
 import type { Verdict } from "../../src/core/accountability/index.ts";
 import type { Author, Prng } from "../../src/core/base/index.ts";
 import type { EpochConfiguration, Member, Network } from "../../src/core/committee/index.ts";
-import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
+import type { AcceptedBatch, Certificate } from "../../src/core/consensus/index.ts";
 import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import type { DueRecord } from "../../src/core/mirror/index.ts";
 import type { FollowerHost, HostInput, WriterHost } from "../../src/core/replica/index.ts";
@@ -74,6 +74,7 @@ export interface EpochWorldContext {
   certified(host: EpochNode, due: DueRecord, note: string): void;
   /** Reports that a host has found or executed evidence against the host with this node key. */
   accused(host: EpochNode, evidence: Pick<Verdict, "culprit" | "detail">): void;
+  certificate(host: EpochNode, certificate: Certificate): void;
   ended(host: EpochNode, next: EpochConfiguration): void;
 }
 

@@ -16,13 +16,18 @@ import {
   networkOf,
   signJoinRequest,
 } from "../../src/core/committee/index.ts";
-import { type AcceptedBatch, segmentBytes } from "../../src/core/consensus/index.ts";
+import {
+  type AcceptedBatch,
+  type Certificate,
+  segmentBytes,
+} from "../../src/core/consensus/index.ts";
 import { readNote, type Signer, type Verifier } from "../../src/core/crypto/index.ts";
 import { dag, dagGenesisSettings } from "../../src/core/dag/index.ts";
 import { type DueRecord, messageKinds, signChange } from "../../src/core/mirror/index.ts";
 import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/index.ts";
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
+import { countSigners } from "../consensus/signed-statements.ts";
 import { SigningChecker } from "../consensus/signing-checker.ts";
 import { createSignatures } from "../kernel/crypto.ts";
 import { SimHttp } from "../kernel/http.ts";
@@ -459,6 +464,16 @@ export class EpochWorld implements EpochWorldContext {
     const id = `${from.name} in epoch ${from.epoch}`;
     if (author !== undefined && this.#isHonest(from))
       this.#signing.sent({ id, keys: id, author, hadDiskFault: false }, frame);
+  }
+
+  /** More than f distinct writers vouch for the batch, so an honest one does. */
+  certificate(host: EpochNode, certificate: Certificate): void {
+    if (!this.#isHonest(host)) return;
+    const { network } = host;
+    const { writers = 0 } =
+      countSigners(certificate, { network, signatures: this.#signatures }) ?? {};
+    if (writers <= network.faults.f)
+      this.failed.push(`I6 ${host.name} keeps a certificate of only ${writers} writers`);
   }
 
   accused(host: EpochNode, { culprit, detail }: Pick<Verdict, "culprit" | "detail">): void {

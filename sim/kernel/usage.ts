@@ -12,7 +12,7 @@ const windowMs = 5000;
 /** Signatures that a host may check in a window: some for its clients and its restarts, and a few per input. */
 const checks = { free: 5000, perFrame: 8, bytesPerCheck: 64 };
 /** HTTP requests that a host may send in a window, and that it may add for each batch that it executes. */
-const requests = { free: 1500, perBatch: 20 };
+const requests = { free: 150, perBatch: 20 };
 /** How often honest sources may have to send one large response to a host, in one epoch and process. */
 const repeatsMax = 16;
 /** Copies of all payload that a writer may send to each other host: one that it pushes, and one that it serves. */
