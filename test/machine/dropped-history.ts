@@ -148,9 +148,9 @@ const stories: Readonly<Record<string, (world: World) => Promise<void>>> = {
     }
     await stop(world, "r0");
   },
-  /** r0 executes the conviction of its only source. An update precedes the pardon. */
+  /** r0 executes the conviction of its only running source. An update precedes the pardon. */
   async pardonedSource(world) {
-    const from = [world.host("w1").url];
+    const from = [world.host("w1").url, "http://127.0.0.1:1"];
     await reconfigure(world, "r0", (home) => editConfig(home, { sync: { from } }));
     await publishFile(world, "convicts w1");
     await sleep(15_000);

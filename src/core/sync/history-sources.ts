@@ -1,93 +1,113 @@
-import { Backoff, BoundedMap } from "../base/index.ts";
-import type { Outcome, SyncSources } from "./contract.ts";
+import { Backoff, BoundedMap, defined } from "../base/index.ts";
+import type { SyncSources } from "./contract.ts";
+import type { Visit } from "./visit.ts";
 
 /** Time until a source that had none of the next old batches is asked again, milliseconds. */
 const retryMs = { firstMs: 3000, maxMs: 3_600_000 };
-/** A visit that takes longer than this counts as a failed attempt, milliseconds. It goes on nevertheless. */
-const attemptMs = 15_000;
 /**
- * A source counts as delivering for `idleMs` after its last batches. A faulty one could trickle them, so after `freeMs` it
- * must also have kept up a mean rate, which is an eighth of the slowest supported line's.
+ * How long the host still waits for a source, milliseconds: `first` until it has delivered, then `most`. Only the source's
+ * own responses and failures use that up, never the host's pauses or its disk.
  */
-const delivery = { idleMs: 180_000, freeMs: 600_000, bytesPerMs: 8 };
+const patienceMs = { first: 15_000, most: 180_000, perVisit: 1000 };
+/** The rate that keeps a source's patience from running out. It is an eighth of the slowest supported line's. */
+const bytesPerMs = 8;
 const sourcesMax = 256;
 
-interface Attempt {
+interface Source {
   readonly backoff: Backoff;
   dueMs: number;
-  /** When the first attempt ended, or counts as ended. */
-  triedMs: number;
+  patienceMs: number;
+  hasDelivered: boolean;
   /** Whether it has claimed to lack the batches since it last delivered some. */
   claimsDropped: boolean;
-  delivered?: { readonly lastMs: number; readonly earnedUntilMs: number };
 }
 
 /** What the sources have responded when they were asked for the next batches from before this host's snapshot. */
 export class HistorySources {
-  readonly #attempts = new BoundedMap<string, Attempt>(sourcesMax, "least-recent");
+  readonly #sources = new BoundedMap<string, Source>(sourcesMax, "least-recent");
+  #busy: { readonly urls: ReadonlySet<string>; readonly sinceMs: number } | undefined;
 
-  isDue(source: string, nowMs: number): boolean {
-    return nowMs >= (this.#attempts.get(source)?.dueMs ?? nowMs);
+  #source(url: string): Source {
+    if (!this.#sources.has(url))
+      this.#sources.set(url, {
+        backoff: new Backoff(retryMs),
+        dueMs: Number.NEGATIVE_INFINITY,
+        patienceMs: patienceMs.first,
+        hasDelivered: false,
+        claimsDropped: false,
+      });
+    return defined(this.#sources.get(url), "a source that was just added");
   }
 
-  onVisit(source: string, nowMs: number): void {
-    if (this.#attempts.has(source)) return;
-    const backoff = new Backoff(retryMs);
-    const attempt = { backoff, dueMs: nowMs, triedMs: nowMs + attemptMs, claimsDropped: false };
-    this.#attempts.set(source, attempt);
+  isDue(url: string, nowMs: number): boolean {
+    return nowMs >= (this.#sources.get(url)?.dueMs ?? nowMs);
   }
 
-  /** `outcome` is that of the request for old batches, if the visit got that far. */
-  onVisitEnded(source: string, outcome: Outcome | undefined, nowMs: number): void {
-    const attempt = this.#attempts.get(source);
-    if (attempt === undefined) return;
-    if (outcome?.kind === "new" || outcome?.kind === "overtaken")
-      return this.#onDelivered(attempt, outcome.kind === "new" ? outcome.bytes : 0, nowMs);
-    attempt.dueMs = nowMs + attempt.backoff.next();
-    attempt.triedMs = Math.min(attempt.triedMs, nowMs);
-    // A source with a gap of its own has no certificate for the batches before that gap, and sends none.
-    attempt.claimsDropped ||=
-      outcome?.kind === "empty" || (outcome?.kind === "refused" && outcome.code === "HISTORY_GONE");
+  /** Reports the sources for whose responses the host is waiting from now on. */
+  onBusy(urls: ReadonlySet<string>, nowMs: number): void {
+    const { urls: before = [], sinceMs = nowMs } = this.#busy ?? {};
+    for (const url of before) this.#source(url).patienceMs -= nowMs - sinceMs;
+    this.#busy = { urls, sinceMs: nowMs };
+  }
+
+  /** Takes a visit that was to ask for old batches. */
+  onVisitEnded({ source: url, outcomes }: Visit, nowMs: number): void {
+    const source = this.#source(url);
+    const isSilent = [...outcomes.values()].some(({ kind }) => kind === "silent");
+    const outcome = outcomes.get("history") ?? { kind: isSilent ? "silent" : "discarded" };
+    switch (outcome.kind) {
+      case "new":
+      case "overtaken":
+        return this.#onDelivered(source, outcome.kind === "new" ? outcome.bytes : 0);
+      case "discarded":
+        source.patienceMs = Math.max(source.patienceMs, patienceMs.first);
+        source.dueMs = nowMs + retryMs.firstMs;
+        return;
+      default: {
+        const delayMs = source.backoff.next();
+        source.dueMs = nowMs + delayMs;
+        source.patienceMs -= Math.max(patienceMs.first, delayMs);
+        // A source with a gap of its own has no certificate for the batches before that gap, and sends none.
+        source.claimsDropped ||=
+          outcome.kind === "empty" ||
+          (outcome.kind === "refused" && outcome.code === "HISTORY_GONE");
+      }
+    }
   }
 
   /** The next batches are other ones, so all sources are asked again. Their claims stand meanwhile. */
-  #onDelivered(attempt: Attempt, bytes: number, nowMs: number): void {
-    for (const other of this.#attempts.values()) {
+  #onDelivered(source: Source, bytes: number): void {
+    for (const other of this.#sources.values()) {
       other.backoff.reset();
-      other.dueMs = nowMs;
+      other.dueMs = Number.NEGATIVE_INFINITY;
     }
-    attempt.claimsDropped = false;
-    const earnedMs = attempt.delivered?.earnedUntilMs ?? nowMs + delivery.freeMs;
-    attempt.delivered = { lastMs: nowMs, earnedUntilMs: earnedMs + bytes / delivery.bytesPerMs };
+    const earnedMs = source.hasDelivered ? bytes / bytesPerMs - patienceMs.perVisit : Infinity;
+    source.patienceMs = Math.min(patienceMs.most, Math.max(0, source.patienceMs) + earnedMs);
+    [source.hasDelivered, source.claimsDropped] = [true, false];
   }
 
   clear(): void {
-    this.#attempts.clear();
+    this.#sources.clear();
+    this.#busy = undefined;
   }
 
   /**
-   * Whether all sources were tried, none is delivering, and all but f + c writers claim to lack the batches. Any number of
-   * configured sources may be retired, so a host that asks no writers needs one claim. This only lets a joining host
+   * Whether all but f + c writers claim to lack the batches, and the other sources have used up their patience. Any number
+   * of configured sources may be retired, so a host that asks no writers needs one claim. This only lets a joining host
    * report that it is ready. The requests go on.
    */
-  isGone({ committee, configured, faults, isTrusted }: SyncSources, nowMs: number): boolean {
-    const attemptsOf = (sources: readonly string[]): readonly (Attempt | undefined)[] =>
-      sources.filter(isTrusted).map((source) => this.#attempts.get(source));
+  isGone({ committee, configured, faults, isTrusted }: SyncSources): boolean {
+    const sourcesOf = (urls: readonly string[]): readonly Source[] =>
+      urls.filter(isTrusted).map((url) => this.#source(url));
     const hasWriters = committee.length > 0;
-    const counted = attemptsOf(hasWriters ? committee : configured);
+    const counted = sourcesOf(hasWriters ? committee : configured);
     const needed = hasWriters ? Math.max(1, counted.length - faults.f - faults.c) : 1;
-    const dropped = counted.filter((attempt) => attempt?.claimsDropped === true).length;
+    const dropped = counted.filter(({ claimsDropped }) => claimsDropped).length;
     return (
       dropped >= Math.min(counted.length, needed) &&
-      attemptsOf([...committee, ...configured]).every((attempt) => isExhausted(attempt, nowMs))
+      sourcesOf([...committee, ...configured]).every(
+        (source) => source.claimsDropped || source.patienceMs <= 0,
+      )
     );
   }
-}
-
-/** Whether a source was tried, and is not delivering. */
-function isExhausted(attempt: Attempt | undefined, nowMs: number): boolean {
-  if (attempt === undefined || nowMs < attempt.triedMs) return false;
-  const { delivered, claimsDropped } = attempt;
-  if (delivered === undefined || claimsDropped) return true;
-  return nowMs >= Math.min(delivered.lastMs + delivery.idleMs, delivered.earnedUntilMs);
 }

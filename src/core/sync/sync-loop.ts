@@ -63,6 +63,7 @@ export class SyncLoop {
   #visitedCommit = 0;
   #wantedHistory = false;
   #isHistoryGone = false;
+  #isStarved = false;
   #nextId = 1;
   /** Bound: the effects of one input. */
   #effects: SyncEffect[] = [];
@@ -83,6 +84,11 @@ export class SyncLoop {
     return this.#isHistoryGone;
   }
 
+  /** Whether the host has had no new lease for so long that it also asks convicted sources. */
+  get isStarved(): boolean {
+    return this.#isStarved;
+  }
+
   /** Handles one input. `nowMs` is the time by a monotonic clock. */
   step(input: SyncInput, view: SyncView, nowMs: number): readonly SyncEffect[] {
     const now = { ...view, nowMs };
@@ -97,6 +103,8 @@ export class SyncLoop {
     if (this.#hints.take(nowMs)) this.#hurryAll(now);
     const wakeTimes = [deadlineAtMs, this.#hints.dueMs];
     if (!view.position.isHalted) wakeTimes.push(this.#startVisit(now), this.#startPolls(now));
+    this.#judgeHistory(now);
+    this.#isStarved = this.#standing.isStarved(nowMs);
     // What is wanted also changes without an input: leases age, and execution goes on.
     this.#effects.push({ type: "wake", atMs: Math.min(nowMs + eagerPauseMs, ...wakeTimes) });
     return this.#effects;
@@ -135,8 +143,7 @@ export class SyncLoop {
     for (const rotation of Object.values(this.#rotations)) rotation.pause(now.nowMs);
   }
 
-  #updateWants(now: Now): void {
-    const { position, sources, nowMs } = now;
+  #updateWants({ position }: Now): void {
     const inUse = this.#visits.map((visit) => offerOf(visit)?.digest);
     this.#transfers.retain(position.executed, (digest) => inUse.includes(digest));
     if (position.wantsHistory && !this.#wantedHistory) {
@@ -144,10 +151,14 @@ export class SyncLoop {
       for (const rotation of Object.values(this.#rotations)) rotation.hurry(Infinity);
     }
     this.#wantedHistory = position.wantsHistory;
-    // A source that never ends its response is never visited again, and must count as tried.
-    if (position.wantsHistory)
-      for (const { source } of this.#open.values()) this.#history.onVisit(source, nowMs);
-    this.#isHistoryGone = position.wantsHistory && this.#history.isGone(sources, nowMs);
+  }
+
+  #judgeHistory({ position, sources, nowMs }: Now): void {
+    const isAwaited = ({ owner, arrivingMs }: OpenRequest): boolean =>
+      "visit" in owner || arrivingMs !== undefined;
+    const awaited = [...this.#open.values()].filter(isAwaited).map(({ source }) => source);
+    if (position.wantsHistory) this.#history.onBusy(new Set(awaited), nowMs);
+    this.#isHistoryGone = position.wantsHistory && this.#history.isGone(sources);
   }
 
   #standingOf({ position, nowMs }: Now): Standing {
@@ -264,7 +275,6 @@ export class SyncLoop {
     }
     this.#turns = [...this.#turns.filter((other) => other !== sourceClass), sourceClass];
     const wantsHistory = this.#isHistoryDue(source, now);
-    if (wantsHistory) this.#history.onVisit(source, nowMs);
     const visit = { source, startedMs: nowMs, wantsBatches, wantsHistory, outcomes: new Map() };
     this.#advance(visit, now);
     return true;
@@ -304,13 +314,16 @@ export class SyncLoop {
   #endVisit(visit: Visit, now: Now): void {
     const { source, wantsHistory, outcomes } = visit;
     const { nowMs } = now;
-    if (wantsHistory) this.#history.onVisitEnded(source, outcomes.get("history"), nowMs);
+    if (wantsHistory) this.#history.onVisitEnded(visit, nowMs);
     if (!hasProgress(visit) && [...outcomes.values()].every(({ kind }) => kind !== "silent"))
       this.#deadlines.delete(source);
     this.#visitedCommit = now.position.progress.commit;
     if (hasDelivered(visit) && this.#polled.has(source)) now.broadcast?.onDelivered?.(source);
     for (const rotation of Object.values(this.#rotations)) rotation.onVisitEnded(source, nowMs);
-    if (hasProgress(visit)) this.#hurry(classOf(source, now.sources), now);
+    const sourceClass = classOf(source, now.sources);
+    if (hasProgress(visit)) this.#hurry(sourceClass, now);
+    // It may be the only source that keeps old batches, so its next turn must come without a pause.
+    if (outcomes.get("history")?.kind === "new") this.#rotations[sourceClass].hurry(Infinity);
   }
 
   // ── requests ──

@@ -1,7 +1,10 @@
 // Tier: quick
 import assert from "node:assert/strict";
+import { constants } from "node:fs";
 import { test } from "node:test";
+import { SimDisk } from "../../../sim/kernel/disk.ts";
 import {
+  markFetching,
   readPieceList,
   removeOrphanedPieces,
   unfinishedTransfer,
@@ -14,7 +17,8 @@ import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sy
 
 async function gateOf() {
   const { newest, verifier, source, offer } = await secondEpoch();
-  const store = await emptyStore();
+  const disk = new SimDisk(async () => undefined);
+  const store = await emptyStore(undefined, disk);
   const gate = new SnapshotGate(store, { network: newest, verifier });
   const taken = gate.takeOffer(offer);
   assert.ok(taken.ok && taken.value.kind === "offer");
@@ -26,7 +30,7 @@ async function gateOf() {
   const copy = async (refs: readonly SnapshotRef[]): Promise<void> => {
     for (const ref of refs) assert.ok((await gate.put(ref, await contentOf(ref))).ok);
   };
-  return { gate, store, snapshot, pieces: list.value.pieces, contentOf, copy };
+  return { gate, disk, store, snapshot, pieces: list.value.pieces, contentOf, copy };
 }
 
 test("an offer counts only if a verified committee has certified it", async () => {
@@ -51,11 +55,14 @@ test("an altered or truncated piece is refused, and not written", async (t) => {
 });
 
 test("a piece is written once, however many sources deliver it", async (t) => {
-  const { store, snapshot, copy } = await gateOf();
-  const put = t.mock.method(store.snapshots, "put");
+  const { disk, store, snapshot, contentOf, copy } = await gateOf();
+  const open = t.mock.method(disk, "open");
   await Promise.all([copy([snapshot]), copy([snapshot])]);
   await copy([snapshot]);
-  assert.equal(put.mock.callCount(), 1);
+  // As when this host makes a snapshot that shares the piece.
+  await store.snapshots.put(snapshot, await contentOf(snapshot));
+  const truncations = open.mock.calls.filter((call) => call.arguments[1] & constants.O_TRUNC);
+  assert.equal(truncations.length, 1);
 });
 
 test("a transfer continues after the stored pieces, and repeats a damaged one", async () => {
@@ -95,6 +102,7 @@ test("a host that is behind keeps the pieces that it has fetched, and no other o
   await gate.survey(snapshot, () => false);
   await copy(pieces);
   await gate.put(orphan, bytes);
+  markFetching(store.state, { ...orphan, epoch: snapshot.epoch - 1 });
   const stored = () =>
     Promise.all([snapshot, defined(pieces[0], "a piece"), orphan].map((ref) => gate.has(ref)));
   await removeOrphanedPieces(store, { isBehind: true });

@@ -76,7 +76,7 @@ test("a source that trickles old batches does not undo the claims of the others"
     if (source === "w0") return replyWith({ kind: "new", bytes: 300 }, 14_000);
     return replyWith({ kind: "refused", code: "HISTORY_GONE" });
   };
-  host.run(60_000);
+  host.run(240_000);
   assert.ok(host.loop.isHistoryGone);
 });
 

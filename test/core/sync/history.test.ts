@@ -1,9 +1,11 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import fc from "fast-check";
 import {
   empty,
   LoopHost,
+  namesOf,
   type Reply,
   replyWith,
   silent,
@@ -97,7 +99,7 @@ test("a joiner waits for the only source of old batches, unless that one trickle
     while (!host.loop.isHistoryGone && host.nowMs < 1_800_000) host.run(1000);
     return Math.floor(host.nowMs / 60_000);
   };
-  assert.deepEqual([minutesUntilGone(128_000), minutesUntilGone(100)], [30, 10]);
+  assert.deepEqual([minutesUntilGone(128_000), minutesUntilGone(100)], [30, 2]);
 });
 
 test("a claim to lack old batches outlasts an outage of its source", () => {
@@ -120,4 +122,50 @@ test("a reader with configured sources needs only one of them to respond", () =>
   };
   host.run(60_000);
   assert.equal(host.loop.isHistoryGone, true);
+});
+
+test("old batches never count as gone while one honest source keeps them", () => {
+  const others = fc.constantFrom(gone, gone, gone, empty, sick, silent, trickling);
+  // A line of 64 kB/s or more. The host's own disk may fail at any response.
+  const responses = fc.record({
+    bytes: fc.integer({ min: 16_000, max: 800_000 }),
+    rate: fc.constantFrom(64, 1000),
+    isStored: fc.boolean(),
+  });
+  const worlds = fc.record({
+    others: fc.array(others, { minLength: 2, maxLength: 12 }),
+    responses: fc.array(responses, { minLength: 1, maxLength: 8 }),
+    seed: fc.nat(),
+  });
+  fc.assert(
+    fc.property(worlds, ({ others, responses, seed }) => {
+      const committee = namesOf("w", others.length + 1);
+      const sources = { committee, faults: { f: Math.floor(committee.length / 3), c: 0 } };
+      const host = new LoopHost({ seed, sources, position: { wantsHistory: true } });
+      let count = 0;
+      host.respond = ({ source, item }) => {
+        if (item.kind !== "history") return empty;
+        const other = others[Number(source.slice(1))];
+        if (other !== undefined) return other;
+        const { bytes, rate, isStored } = responses[count++ % responses.length] ?? assert.fail();
+        return replyWith(isStored ? { kind: "new", bytes } : { kind: "discarded" }, bytes / rate);
+      };
+      while (host.nowMs < 400_000) {
+        host.run(1000);
+        assert.equal(host.loop.isHistoryGone, false, `after ${host.nowMs} ms`);
+      }
+    }),
+    { numRuns: 40 },
+  );
+});
+
+test("the only source of old batches gets its turns without pauses", () => {
+  const sources = { committee: namesOf("w", 12), faults: { f: 4, c: 0 } };
+  const host = new LoopHost({ sources, position: { wantsHistory: true } });
+  host.respond = ({ source, item }) => {
+    if (item.kind !== "history") return empty;
+    return source === "w0" ? replyWith({ kind: "new", bytes: 128_000 }, 2000) : gone;
+  };
+  host.run(60_000);
+  assert.ok(host.sent("history", "w0").length > 20);
 });

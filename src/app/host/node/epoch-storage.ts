@@ -73,7 +73,10 @@ interface RoleView {
 }
 
 export function openEpochStorage(
-  host: HostContext & { readonly advanceEpoch: () => void },
+  host: HostContext & {
+    readonly advanceEpoch: () => void;
+    readonly catchUp: { readonly isStarved: boolean };
+  },
   options: {
     readonly network: Network;
     /** The same group in the newest epoch that this host knows. */
@@ -106,11 +109,10 @@ export function openEpochStorage(
     options.usesFormerWriters
       ? formerWriters(options.newest, archive.height(content.height + 1)?.leaf)
       : [];
-  const writers = (): readonly string[] => {
-    const all = [...new Set([...options.sources, ...former()])];
-    // Content is verified anyway. Without it, a host would never execute the pardon of its only source.
-    return all.some(isTrusted) ? all.filter(isTrusted) : all;
-  };
+  // Content is verified anyway. Without it, a host may never execute the pardon of its only running source.
+  const mayAsk = (source: string): boolean => isTrusted(source) || host.catchUp.isStarved;
+  const writers = (): readonly string[] =>
+    [...new Set([...options.sources, ...former()])].filter(mayAsk);
   const others = options.newest.writers.filter(({ nodeKey }) => nodeKey !== host.nodeKey.publicKey);
   const isOutage = outageRule({
     writers: others.map(({ http }) => http),

@@ -35,7 +35,7 @@ export const logKeys = {
   unconfirmedSnapshot: "meta/made-snapshot",
   /** The digest of the last snapshot beside which this host stored a list of its history. */
   historyListOf: "meta/history-list-of",
-  /** The last snapshot whose pieces this host began to fetch. */
+  /** The newest snapshot whose pieces this host began to fetch. */
   fetching: "meta/fetching",
   /** The snapshot that is being installed. */
   transfer: "meta/transfer",

@@ -78,6 +78,11 @@ export class CatchUp {
     return this.#loop.transfer;
   }
 
+  /** Whether the host has had no new lease for so long that it also asks convicted sources. */
+  get isStarved(): boolean {
+    return this.#loop.isStarved;
+  }
+
   /** Continues in an epoch whose role has started. */
   enter(epoch: SyncEpoch): void {
     if (this.#isStopped) return;

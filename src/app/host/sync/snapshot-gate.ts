@@ -38,12 +38,9 @@ export class SnapshotGate {
   async put(ref: SnapshotRef, bytes: Uint8Array): Promise<Result<void>> {
     if (bytes.length !== ref.bytes || sha256(bytes) !== ref.digest)
       return fail("WRONG_PIECE", "a piece of the snapshot does not have its digest");
-    // Writing it again would truncate a file on which an installation may already count.
-    const write = async (): Promise<void> => {
-      if (!(await this.has(ref))) await this.#store.snapshots.put(ref, bytes);
-    };
     const writing =
-      this.#writing.get(ref.digest) ?? write().finally(() => this.#writing.delete(ref.digest));
+      this.#writing.get(ref.digest) ??
+      this.#store.snapshots.put(ref, bytes).finally(() => this.#writing.delete(ref.digest));
     this.#writing.set(ref.digest, writing);
     await writing;
     return ok(undefined);

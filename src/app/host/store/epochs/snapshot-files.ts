@@ -1,6 +1,6 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
-import { type Digest, isDigest, limits } from "../../../../core/base/index.ts";
+import { type Digest, equalBytes, isDigest, limits } from "../../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../../core/committee/index.ts";
 import { sha256, sha256Text } from "../../../../core/crypto/index.ts";
 import { listIfPresent, unlessAbsent, writeFully } from "../../../../io/files/index.ts";
@@ -85,6 +85,9 @@ export class SnapshotFiles {
 
   /** Writes a piece whose digest the caller has checked. The file's name is durable once {@link sync} has resolved. */
   async put({ digest }: Pick<SnapshotRef, "digest">, content: Uint8Array): Promise<void> {
+    // Another snapshot, or an installation, may count on an intact file. One that cannot be read is replaced.
+    const stored = await this.#readUpTo(digest, content.length).catch(() => undefined);
+    if (stored !== undefined && equalBytes(stored, content)) return this.syncPiece({ digest });
     const file = await this.#create(digest);
     try {
       await writeFully(file, [content], 0);

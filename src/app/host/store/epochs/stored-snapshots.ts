@@ -165,12 +165,15 @@ export function removeOrphanedPieces(
 ): Promise<void> {
   return stores.snapshots.exclusively(async () => {
     if (stores.state.get(logKeys.transfer) !== undefined) return;
+    if (!isBehind && stores.state.get(logKeys.fetching) !== undefined)
+      stores.state.write([[logKeys.fetching, undefined]]);
     await removeOrphans(stores, new Set(isBehind ? await fetchedPieces(stores) : []));
   });
 }
 
-/** Records which snapshot the host is fetching, so that its pieces survive a restart. */
+/** Records which snapshot the host is fetching, so that its pieces survive a restart. An older offer displaces none. */
 export function markFetching(state: StateStore, snapshot: EpochSnapshot): void {
+  if (snapshot.epoch < (readSnapshotRef(state, logKeys.fetching)?.epoch ?? 0)) return;
   state.write([[logKeys.fetching, encodeSnapshotRef(snapshot)]]);
 }
 
