@@ -68,7 +68,6 @@ const convictedWithinMs = 10_000;
 export class InvariantChecker implements HostObserver {
   readonly #world: WorldContext;
   readonly #commits: Digest[] = [];
-  readonly #stateAt = new Map<number, string>();
   readonly #roots = new Map<number, string>();
   readonly #heights: string[] = [];
   readonly #outcomes = new Map<Digest, string>();
@@ -336,16 +335,6 @@ export class InvariantChecker implements HostObserver {
       return;
     }
     if (host.isHonest) this.fail("H", `${host.id} stopped: ${text}`);
-  }
-
-  /** I9: at one commit all honest hosts have the same replicated state, byte for byte. */
-  checkState(host: HostInfo, commit: number, image: string): void {
-    if (!this.#recordOnce(this.#stateAt, commit, image)) {
-      const other = this.#stateAt.get(commit)?.split("\n") ?? [];
-      const lines = image.split("\n");
-      const line = lines.find((entry, i) => entry !== other[i]) ?? "a missing line";
-      this.fail("I9", `${host.id}: a different state at commit ${commit}: ${line.slice(0, 200)}`);
-    }
   }
 
   submitted(host: HostInfo, segment: Segment): void {

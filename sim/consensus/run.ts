@@ -4,6 +4,7 @@ import { dagConfigOf } from "../../src/core/dag/index.ts";
 import type { WriterVitals } from "../../src/core/replica/index.ts";
 import { MaliciousPublisher } from "../adversaries/malicious-publisher.ts";
 import { withLimits } from "../kernel/small-limits.ts";
+import { StateComparison } from "../kernel/state-comparison.ts";
 import type { Usage, UsagePeaks } from "../kernel/usage.ts";
 import { Clients } from "./clients.ts";
 import { Liveness } from "./liveness.ts";
@@ -235,6 +236,7 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   await scheduler.run(scheduler.nowMs + 6000, afterEach);
   const healedMs = scheduler.nowMs;
   const healedLeaves = Math.max(...core.map((host) => host.machine?.state.log.size ?? 0));
+  const states = new StateComparison(hosts, (state) => state.image());
   await requireProgress(world, clients, { core, afterEach });
   const endMs = Math.max(scheduler.nowMs + 8000, plan.stormMs + plan.healMs);
   await scheduler.run(endMs - settleMs, afterEach);
@@ -244,6 +246,8 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   const messages = world.check.messages.length;
   await scheduler.run(endMs + (plan.stress?.slackMs ?? 0), afterEach);
   if (world.check.failure === undefined) checkConvergence(world, hosts, { leaves, messages });
+  const difference = states.end(core[0]?.id ?? "");
+  if (difference !== undefined) world.check.fail("I9", difference);
   world.check.checkConvictions(hosts, healedMs);
 }
 
@@ -322,7 +326,7 @@ function submitMore(world: World, clients: Clients, core: readonly SimWriter[]):
 }
 
 /**
- * I8, I9, I23: the healed hosts are at nearly the same commit, have every message that was ordered {@link settleMs}
+ * I8, I23: the healed hosts are at nearly the same commit, have every message that was ordered {@link settleMs}
  * ago, and have a certified checkpoint of at least `leaves`.
  */
 function checkConvergence(
@@ -330,10 +334,8 @@ function checkConvergence(
   hosts: World["honest"],
   { leaves, messages }: { readonly leaves: number; readonly messages: number },
 ): void {
-  for (const host of hosts) {
-    if (host.machine === undefined) return check.fail("I23", `${host.id} is down: ${host.halted}`);
-    check.checkState(host, host.storedCommit, host.state.image());
-  }
+  const down = hosts.find(({ machine }) => machine === undefined);
+  if (down !== undefined) return check.fail("I23", `${down.id} is down: ${down.halted}`);
   const commits = hosts.map((host) => host.machine?.state.commit.index ?? 0);
   if (Math.max(...commits) - Math.min(...commits) > commitGapMax)
     check.fail("I23", `hosts did not converge: ${summarise(hosts)}`);

@@ -11,7 +11,6 @@ import type { Verifier } from "../../src/core/crypto/index.ts";
 import {
   blobsOf,
   DirectoryStore,
-  decodeState,
   EncodedChanges,
   leavesOf,
   lookup,
@@ -351,13 +350,6 @@ export abstract class SimHost {
     const { signatures } = this.world;
     const update = readUpdate(pending.wire, undefined, signatures.verifier);
     return update.ok ? update.value : undefined;
-  }
-
-  /** Newest commit whose state is in the store. It may lag a moment behind execution. */
-  get storedCommit(): number {
-    const stored = this.state.get(stateKeys.mirror);
-    const state = stored === undefined ? undefined : decodeState(stored);
-    return state?.ok === true ? state.value.commit.index : 0;
   }
 
   get #directories(): DirectoryStore {

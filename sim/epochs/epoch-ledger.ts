@@ -1,7 +1,7 @@
 import type { Digest } from "../../src/core/base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../../src/core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
-import { decodeState, messageKinds, stateKeys } from "../../src/core/mirror/index.ts";
+import { messageKinds } from "../../src/core/mirror/index.ts";
 
 /** What all hosts of one network must agree on: batches, roots of the transparency log, and successors of epochs. */
 export class EpochLedger {
@@ -113,13 +113,4 @@ function textsOf(batch: AcceptedBatch): string[] {
         ),
       ),
   );
-}
-
-/** Returns the log size in a host's store, which lags a little behind execution; `undefined` without a state. */
-export function storedLogSize(state: {
-  get(key: string): Uint8Array | undefined;
-}): number | undefined {
-  const stored = state.get(stateKeys.mirror);
-  const decoded = stored && decodeState(stored);
-  return decoded?.ok === true ? decoded.value.log.size : undefined;
 }

@@ -1,5 +1,7 @@
+import { StateComparison } from "../kernel/state-comparison.ts";
 import type { EpochHost } from "./epoch-host.ts";
 import type { EpochWorld } from "./epoch-world.ts";
+import { sharedImage } from "./shared-entries.ts";
 
 /** The time within which the running hosts must complete a step, milliseconds. A stale lease may have to start it. */
 export const stepMs = 300_000;
@@ -28,11 +30,10 @@ export async function probeNetwork(world: EpochWorld): Promise<void> {
     runningHosts(world).every((host) => host.epoch > epoch),
   );
   await probeOrder(world);
-  world.compareStates();
 }
 
-/** Every honest writer accepts a message. Every honest host executes them, and has a checkpoint of them. */
-async function probeOrder(world: EpochWorld): Promise<void> {
+/** Every honest writer accepts a message. Every honest host executes them, and has a checkpoint of them and the same state. */
+export async function probeOrder(world: EpochWorld): Promise<void> {
   const members = (): readonly EpochHost[] =>
     runningHosts(world).filter(
       (host) =>
@@ -42,6 +43,7 @@ async function probeOrder(world: EpochWorld): Promise<void> {
   await requireStep(world, "a writer does not sign", () =>
     members().every(({ writer }) => writer?.vitals.isSigning === true),
   );
+  const states = new StateComparison(runningHosts(world), sharedImage);
   const before = world.executedTexts;
   for (const host of members()) world.send(0, host);
   await requireStep(
@@ -55,6 +57,8 @@ async function probeOrder(world: EpochWorld): Promise<void> {
   const hasThem = ({ machine, head }: EpochHost): boolean =>
     (machine?.state.messages ?? 0) >= messages && (head?.due.size ?? 0) >= certified;
   await requireStep(world, "a host does not follow", () => runningHosts(world).every(hasThem));
+  const difference = states.end(members()[0]?.id ?? "");
+  if (difference !== undefined) world.failed.push(`I9 ${difference}`);
 }
 
 /** All that is executed gets certified. A checkpoint that nobody awaits is due only with a later batch. */

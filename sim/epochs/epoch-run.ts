@@ -339,7 +339,6 @@ class EpochRun {
     const { world } = this;
     this.#isBusy = false;
     if (!(await this.#converge(() => this.#heal()))) return;
-    world.compareStates();
     forgeWithOldKeys(world);
   }
 

@@ -35,10 +35,9 @@ import { type Flow, Lines } from "../kernel/lines.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { Usage } from "../kernel/usage.ts";
 import { EpochHost } from "./epoch-host.ts";
-import { EpochLedger, storedLogSize } from "./epoch-ledger.ts";
+import { EpochLedger } from "./epoch-ledger.ts";
 import type { EpochReplayer } from "./epoch-replayer.ts";
 import type { EpochNode, EpochWorldContext } from "./epoch-world-context.ts";
-import { sharedEntriesDigest } from "./shared-entries.ts";
 
 const startMs = 1_700_000_000_000;
 
@@ -520,21 +519,6 @@ export class EpochWorld implements EpochWorldContext {
       decoded.ok && decoded.value.checkpoint.epoch === network.epoch && size >= startSize,
       `${host.name} accepted a checkpoint of another epoch`,
     );
-  }
-
-  /** Hosts with logs of the same size have the same replicated entries. */
-  compareStates(): void {
-    const seen = new Map<number, { readonly name: string; readonly digest: string }>();
-    for (const { name, isUp, state, store } of this.hosts) {
-      // A host whose store is not open may be in the middle of installing a snapshot.
-      const size = isUp && store !== undefined ? storedLogSize(state) : undefined;
-      if (size === undefined) continue;
-      const digest = sharedEntriesDigest(state);
-      const other = seen.get(size) ?? { name, digest };
-      seen.set(size, other);
-      if (other.digest !== digest)
-        this.failed.push(`${name} has different entries than ${other.name} at leaf ${size}`);
-    }
   }
 
   /** No epoch has two successors, and too few administrators change nothing. */

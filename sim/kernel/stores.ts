@@ -1,4 +1,5 @@
 import { compareText, type Prng } from "../../src/core/base/index.ts";
+import { stateKeys } from "../../src/core/mirror/index.ts";
 import type { FrozenState, StateStore, StateValue } from "../../src/io/ports/index.ts";
 
 type Batch = readonly (readonly [string, Uint8Array | undefined])[];
@@ -15,6 +16,8 @@ export class SimStateStore implements StateStore {
   #pending: Batch[] = [];
   #sorted: string[] | undefined;
   readonly #defer: (work: () => void) => void;
+  /** Called after the writes of executed batches. */
+  onStateWritten: (() => void) | undefined;
 
   /** `defer` schedules the write-behind some time after a write. */
   constructor(defer: (work: () => void) => void) {
@@ -35,6 +38,8 @@ export class SimStateStore implements StateStore {
     }
     this.#pending.push(batch);
     if (this.#pending.length === 1) this.#defer(() => this.#flush(this.#pending.length));
+    if (this.onStateWritten && batch.some(([key]) => key === stateKeys.mirror))
+      this.onStateWritten();
   }
 
   #flush(batches: number): void {

@@ -22,7 +22,7 @@ const releasedLateMax = 8;
 /** What bounds on bytes allow besides payload. */
 const overheadBytes = 500_000;
 
-/** What a host may keep besides payload, and what it may add for each writer of its committee. */
+/** What a host may keep at the end, and what it may add for each writer of its committee. */
 const heapBytes = { free: 1_000_000, perWriter: 500_000 };
 /** What a collection may free besides, such as compiled code. */
 const noiseBytes = 4_000_000;
@@ -207,7 +207,7 @@ export class Usage {
 
   /** Ends the world. Disks stay, so only what the honest hosts had in memory is freed, in whatever form. */
   async checkHeap(): Promise<void> {
-    const { scheduler, hosts, peers, payloadBytes } = this.#world;
+    const { scheduler, hosts, peers } = this.#world;
     const running = hosts().filter(({ isHonest, machine }) => isHonest && machine !== undefined);
     if (running.length === 0) return;
     const machines = running.map(({ machine }) => new WeakRef(defined(machine, "a running host")));
@@ -219,8 +219,7 @@ export class Usage {
     if (machines.some((machine) => machine.deref() !== undefined))
       return this.#world.fail("U-heap", "a stopped host stays in memory");
     const byzantineBytes = Math.min(this.#byzantineBytes, this.#world.retainedBytesMax());
-    const most =
-      heapBytes.free + heapBytes.perWriter * (peers + 1) + 2 * (payloadBytes() + byzantineBytes);
+    const most = heapBytes.free + heapBytes.perWriter * (peers + 1) + 2 * byzantineBytes;
     this.#judge("heap", mean / most, `the honest hosts keep ${Math.round(mean)} bytes each`);
   }
 

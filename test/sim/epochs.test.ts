@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
+import { probeOrder } from "../../sim/epochs/epoch-probe.ts";
 import { drawEpoch, EpochWorld, refound } from "../../sim/index.ts";
 import { readHops, readOfferedSnapshot } from "../../src/app/host/store/index.ts";
 import { decode, encode, type Value } from "../../src/core/codec/index.ts";
@@ -283,7 +284,7 @@ describe("costs and effects of an epoch", () => {
       [...survivors, ...joining].map((host) => [host.epoch, host.writer !== undefined]),
       Array(4).fill([epoch, true]),
     );
-    world.compareStates();
+    await probeOrder(world);
     assert.deepEqual(world.failed, []);
   }
 

@@ -7,6 +7,7 @@ import type { ConsensusInput } from "../../src/core/consensus/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
 import { PbftParticipant } from "../../src/core/pbft/participant.ts";
 import { Cosigning } from "../../src/core/replica/cosigning.ts";
+import { FollowerHost } from "../../src/core/replica/index.ts";
 import { Rotation } from "../../src/core/sync/rotation.ts";
 import { isLong } from "../support/scope.ts";
 
@@ -131,3 +132,26 @@ test("a seed with epochs fails if a writer cosigns two roots", async () => {
   );
   assert.match(violation ?? "none", /^I4 /);
 });
+
+// Hosts of the DAG are seldom at one commit, and a comparison without a partner finds nothing.
+for (const consensus of ["dag", "pbft"] as const)
+  for (const [name, run] of Object.entries({
+    "one committee": async () => (await runPlan(planOf(820017, { consensus }))).failure,
+    epochs: async () => (await runEpochs(3, { stress: true, consensus })).violation,
+  }))
+    test(`${consensus}, ${name}: a seed fails if followers store another state`, async () => {
+      const withExtraEntry = (step: FollowerHost["step"]): FollowerHost["step"] =>
+        function (this: FollowerHost, input) {
+          const result = step.call(this, input);
+          const effects = result.effects.map((effect) =>
+            effect.type === "state"
+              ? { ...effect, writes: new Map(effect.writes).set("z/x", Uint8Array.of(1)) }
+              : effect,
+          );
+          return { ...result, effects };
+        };
+      assert.match(
+        (await withMethod(FollowerHost.prototype, "step", withExtraEntry, run)) ?? "",
+        /^I9/,
+      );
+    });
