@@ -87,7 +87,7 @@ export const syncMutants = [
   },
   {
     file: "app/host/node/epoch-storage.js",
-    find: " || host.catchUp.isStarved",
+    find: " || host.catchUp.isStranded",
     put: "",
     says: "sync: a reader never learns that its only source was pardoned",
     test: "walk/dropped-history",

@@ -5,10 +5,10 @@ import type { Visit } from "./visit.ts";
 /** Time until a source that had none of the next old batches is asked again, milliseconds. */
 const retryMs = { firstMs: 3000, maxMs: 3_600_000 };
 /**
- * How long the host still waits for a source, milliseconds: `first` until it has delivered, then `most`. Only the source's
- * own responses and failures use that up, never the host's pauses or its disk.
+ * How long the host waits for a source at most, and the least that a failure or a delivery costs it, milliseconds. Only
+ * the time of its visits and its failures count, never the host's pauses.
  */
-const patienceMs = { first: 15_000, most: 180_000, perVisit: 1000 };
+const patienceMs = { most: 180_000, perFailure: 15_000, perDelivery: 1000 };
 /** The rate that keeps a source's patience from running out. It is an eighth of the slowest supported line's. */
 const bytesPerMs = 8;
 const sourcesMax = 256;
@@ -32,7 +32,7 @@ export class HistorySources {
       this.#sources.set(url, {
         backoff: new Backoff(retryMs),
         dueMs: Number.NEGATIVE_INFINITY,
-        patienceMs: patienceMs.first,
+        patienceMs: patienceMs.most,
         hasDelivered: false,
         claimsDropped: false,
       });
@@ -51,22 +51,26 @@ export class HistorySources {
   }
 
   /** Takes a visit that was to ask for old batches. */
-  onVisitEnded({ source: url, outcomes }: Visit, nowMs: number): void {
+  onVisitEnded({ source: url, outcomes, startedMs }: Visit, nowMs: number): void {
     const source = this.#source(url);
     const isSilent = [...outcomes.values()].some(({ kind }) => kind === "silent");
     const outcome = outcomes.get("history") ?? { kind: isSilent ? "silent" : "discarded" };
     switch (outcome.kind) {
       case "new":
+        return this.#onDelivered(source, outcome.bytes / bytesPerMs - patienceMs.perDelivery);
       case "overtaken":
-        return this.#onDelivered(source, outcome.kind === "new" ? outcome.bytes : 0);
+        // The host has advanced, so this visit is free. Otherwise a faster source could use up an honest one's patience.
+        return this.#onDelivered(source, nowMs - startedMs);
       case "discarded":
-        source.patienceMs = Math.max(source.patienceMs, patienceMs.first);
+        source.patienceMs = patienceMs.most;
         source.dueMs = nowMs + retryMs.firstMs;
         return;
       default: {
         const delayMs = source.backoff.next();
         source.dueMs = nowMs + delayMs;
-        source.patienceMs -= Math.max(patienceMs.first, delayMs);
+        source.patienceMs -= source.hasDelivered
+          ? Math.max(patienceMs.perFailure, delayMs)
+          : patienceMs.most;
         // A source with a gap of its own has no certificate for the batches before that gap, and sends none.
         source.claimsDropped ||=
           outcome.kind === "empty" ||
@@ -76,13 +80,13 @@ export class HistorySources {
   }
 
   /** The next batches are other ones, so all sources are asked again. Their claims stand meanwhile. */
-  #onDelivered(source: Source, bytes: number): void {
+  #onDelivered(source: Source, earnedMs: number): void {
     for (const other of this.#sources.values()) {
       other.backoff.reset();
       other.dueMs = Number.NEGATIVE_INFINITY;
     }
-    const earnedMs = source.hasDelivered ? bytes / bytesPerMs - patienceMs.perVisit : Infinity;
-    source.patienceMs = Math.min(patienceMs.most, Math.max(0, source.patienceMs) + earnedMs);
+    const leftMs = source.hasDelivered ? Math.max(0, source.patienceMs) : patienceMs.most;
+    source.patienceMs = Math.min(patienceMs.most, leftMs + earnedMs);
     [source.hasDelivered, source.claimsDropped] = [true, false];
   }
 

@@ -21,6 +21,7 @@ export class StandingTracker {
   #leaseS = 0;
   /** When the lease last grew. Unlike its age, this does not depend on the wall clock. */
   #leasedMs: number | undefined;
+  #currentMs: number | undefined;
   #staleSinceMs: number | undefined;
   #laterEpochSinceMs: number | undefined;
 
@@ -32,6 +33,8 @@ export class StandingTracker {
     [this.#progress, this.#leaseS] = [progress, leaseS];
     if (this.standing(position, nowMs) === "stale") this.#staleSinceMs ??= nowMs;
     else this.#staleSinceMs = undefined;
+    if (this.#currentMs === undefined || this.standing(position, nowMs) === "current")
+      this.#currentMs = nowMs;
     if (laterEpochAfter === undefined) this.#laterEpochSinceMs = undefined;
     else this.#laterEpochSinceMs ??= nowMs;
     return hasAdvanced;
@@ -45,6 +48,11 @@ export class StandingTracker {
   /** Whether the host has been running for long without getting a newer lease. */
   isStarved(nowMs: number): boolean {
     return nowMs > (this.#leasedMs ?? nowMs) + staleMs;
+  }
+
+  /** Whether the host's sources have failed for long to bring it a new lease, or to make it current. */
+  isStranded(nowMs: number): boolean {
+    return this.isStarved(nowMs) || nowMs > (this.#currentMs ?? nowMs) + staleMs;
   }
 
   /** Whether replay has had its time to reach the later epoch. */

@@ -63,7 +63,7 @@ export class SyncLoop {
   #visitedCommit = 0;
   #wantedHistory = false;
   #isHistoryGone = false;
-  #isStarved = false;
+  #isStranded = false;
   #nextId = 1;
   /** Bound: the effects of one input. */
   #effects: SyncEffect[] = [];
@@ -84,9 +84,9 @@ export class SyncLoop {
     return this.#isHistoryGone;
   }
 
-  /** Whether the host has had no new lease for so long that it also asks convicted sources. */
-  get isStarved(): boolean {
-    return this.#isStarved;
+  /** Whether the host has not been current for so long that it also asks convicted sources. */
+  get isStranded(): boolean {
+    return this.#isStranded;
   }
 
   /** Handles one input. `nowMs` is the time by a monotonic clock. */
@@ -104,7 +104,7 @@ export class SyncLoop {
     const wakeTimes = [deadlineAtMs, this.#hints.dueMs];
     if (!view.position.isHalted) wakeTimes.push(this.#startVisit(now), this.#startPolls(now));
     this.#judgeHistory(now);
-    this.#isStarved = this.#standing.isStarved(nowMs);
+    this.#isStranded = this.#standing.isStranded(nowMs);
     // What is wanted also changes without an input: leases age, and execution goes on.
     this.#effects.push({ type: "wake", atMs: Math.min(nowMs + eagerPauseMs, ...wakeTimes) });
     return this.#effects;
@@ -243,7 +243,7 @@ export class SyncLoop {
 
   /** A convicted source may have been pardoned, and may be the only one from which the host can learn that. */
   #mayAsk(source: string, { sources, nowMs }: Now): boolean {
-    return sources.isTrusted(source) || this.#standing.isStarved(nowMs);
+    return sources.isTrusted(source) || this.#standing.isStranded(nowMs);
   }
 
   #isHistoryDue(source: string, now: Now): boolean {

@@ -110,3 +110,15 @@ test("a host that is behind keeps the pieces that it has fetched, and no other o
   await removeOrphanedPieces(store);
   assert.deepEqual(await stored(), [false, false, false]);
 });
+
+test("a piece whose sync has failed does not count as stored", async () => {
+  const { gate, disk, snapshot, pieces, copy } = await gateOf();
+  await copy(pieces.slice(0, 1));
+  const before = disk.steps;
+  await copy([snapshot]);
+  const steps = disk.steps - before;
+  disk.remove(`/data/snapshots/${snapshot.digest}`);
+  disk.plan({ step: steps, what: "eio" });
+  await assert.rejects(copy([snapshot]), { code: "EIO" });
+  assert.equal(await gate.has(snapshot), false);
+});

@@ -65,7 +65,7 @@ test("a writer that never ends a response counts as tried for old batches", () =
   };
   host.run(20_000);
   host.move({ wantsHistory: true });
-  host.run(30_000);
+  host.run(190_000);
   assert.ok(host.loop.isHistoryGone);
 });
 

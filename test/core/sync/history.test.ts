@@ -36,7 +36,7 @@ test("a host goes on without old batches only after it has asked every source", 
 test("old batches count as gone only if all but f sources claim so", () => {
   const isGone = (replies: readonly Reply[]): boolean => {
     const host = joiner(replies);
-    host.run(60_000);
+    host.run(200_000);
     return host.loop.isHistoryGone;
   };
   assert.equal(isGone([gone, sick, sick]), false);
@@ -126,11 +126,11 @@ test("a reader with configured sources needs only one of them to respond", () =>
 
 test("old batches never count as gone while one honest source keeps them", () => {
   const others = fc.constantFrom(gone, gone, gone, empty, sick, silent, trickling);
-  // A line of 64 kB/s or more. The host's own disk may fail at any response.
+  // A line of 64 kB/s or more. The host's own disk may fail at any response, or another source may overtake it.
   const responses = fc.record({
-    bytes: fc.integer({ min: 16_000, max: 800_000 }),
+    bytes: fc.integer({ min: 16_000, max: 8_000_000 }),
     rate: fc.constantFrom(64, 1000),
-    isStored: fc.boolean(),
+    kind: fc.constantFrom("new", "new", "discarded", "overtaken"),
   });
   const worlds = fc.record({
     others: fc.array(others, { minLength: 2, maxLength: 12 }),
@@ -147,8 +147,8 @@ test("old batches never count as gone while one honest source keeps them", () =>
         if (item.kind !== "history") return empty;
         const other = others[Number(source.slice(1))];
         if (other !== undefined) return other;
-        const { bytes, rate, isStored } = responses[count++ % responses.length] ?? assert.fail();
-        return replyWith(isStored ? { kind: "new", bytes } : { kind: "discarded" }, bytes / rate);
+        const { bytes, rate, kind } = responses[count++ % responses.length] ?? assert.fail();
+        return replyWith(kind === "new" ? { kind, bytes } : { kind }, bytes / rate);
       };
       while (host.nowMs < 400_000) {
         host.run(1000);

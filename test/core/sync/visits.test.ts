@@ -112,6 +112,20 @@ describe("the committee's slots", () => {
     assert.deepEqual(sourcesOf(host.sent("batches")), ["c0"]);
   });
 
+  test("a source that hands out old leases one by one does not keep a host from a convicted one", () => {
+    const sources = {
+      committee: [],
+      configured: ["c0", "c1"],
+      isTrusted: (url: string) => url === "c1",
+    };
+    const host = new LoopHost({ position: { isWriter: false, leaseAgeMs: 86_400_000 }, sources });
+    for (const leaseS of [1, 2, 3]) {
+      host.advance({ leaseS });
+      host.run(100_000);
+    }
+    assert.notEqual(host.sent("batches", "c0").length, 0);
+  });
+
   test("each configured source has a slot of its own", () => {
     const configured = namesOf("c", 5);
     const host = new LoopHost({ sources: { committee: [], configured } });

@@ -143,8 +143,8 @@ export async function joined(
     const isPlanned = joining.some((one) => one.name === name && one.isReady);
     return isPlanned || endsByItself(world);
   };
-  // Only a liar may still have collected content, so it gets the long timeouts once.
-  const readyMs = world.model.mayCollect && world.model.liars.size > 0 ? 90_000 : 30_000;
+  // Only a liar may still have collected content or old batches, so it gets the long timeouts once.
+  const readyMs = world.model.mayCollect && world.model.liars.size > 0 ? 270_000 : 30_000;
   await until(isReady, readyMs, `${name} is ready to become a writer`);
   return name;
 }

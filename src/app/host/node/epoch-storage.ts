@@ -75,7 +75,7 @@ interface RoleView {
 export function openEpochStorage(
   host: HostContext & {
     readonly advanceEpoch: () => void;
-    readonly catchUp: { readonly isStarved: boolean };
+    readonly catchUp: { readonly isStranded: boolean };
   },
   options: {
     readonly network: Network;
@@ -110,7 +110,7 @@ export function openEpochStorage(
       ? formerWriters(options.newest, archive.height(content.height + 1)?.leaf)
       : [];
   // Content is verified anyway. Without it, a host may never execute the pardon of its only running source.
-  const mayAsk = (source: string): boolean => isTrusted(source) || host.catchUp.isStarved;
+  const mayAsk = (source: string): boolean => isTrusted(source) || host.catchUp.isStranded;
   const writers = (): readonly string[] =>
     [...new Set([...options.sources, ...former()])].filter(mayAsk);
   const others = options.newest.writers.filter(({ nodeKey }) => nodeKey !== host.nodeKey.publicKey);

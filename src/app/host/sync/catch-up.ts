@@ -78,9 +78,9 @@ export class CatchUp {
     return this.#loop.transfer;
   }
 
-  /** Whether the host has had no new lease for so long that it also asks convicted sources. */
-  get isStarved(): boolean {
-    return this.#loop.isStarved;
+  /** Whether the host has not been current for so long that it also asks convicted sources. */
+  get isStranded(): boolean {
+    return this.#loop.isStranded;
   }
 
   /** Continues in an epoch whose role has started. */

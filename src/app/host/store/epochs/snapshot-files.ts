@@ -92,6 +92,10 @@ export class SnapshotFiles {
     try {
       await writeFully(file, [content], 0);
       await file.datasync();
+    } catch (error) {
+      // After a failed sync, the file would look intact for as long as it is cached.
+      await this.#files.unlink(join(this.#directory, digest)).catch(() => undefined);
+      throw error;
     } finally {
       await file.close();
     }
