@@ -89,7 +89,7 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
 
   test("the README's commands install a fresh clone, and run the demo", () => {
     const blocks = [...readFileSync(join(root, "README.md"), "utf8").matchAll(/^```sh\n(.*)/gm)];
-    const [install, demo] = blocks.map(([, firstLine]) => firstLine);
+    const [install, demo] = blocks.flatMap(([, line]) => (line?.startsWith("npm ") ? [line] : []));
     const prefix = join(work, "link", "prefix");
     run("link", "git", "clone", "--quiet", root, "clone");
     const type = (line = "false"): string =>
