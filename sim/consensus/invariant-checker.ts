@@ -6,7 +6,6 @@ import {
   messagesOf,
   type Segment,
 } from "../../src/core/consensus/index.ts";
-import { verifyNote } from "../../src/core/crypto/index.ts";
 import {
   type Appended,
   appendOf,
@@ -17,7 +16,7 @@ import {
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
 import { AcceptedRequests } from "./accepted-requests.ts";
-import { countSigners, lastSignedPosition } from "./signed-statements.ts";
+import { countSigners, lastSignedPosition, verifyCosigned } from "./signed-statements.ts";
 import { SigningChecker } from "./signing-checker.ts";
 import type {
   HostInfo,
@@ -172,9 +171,7 @@ export class InvariantChecker implements HostObserver {
     if (!host.isHonest) return;
     if (!this.#recordOnce(this.#roots, due.size, Buffer.from(due.root).toString("hex")))
       this.fail("I9", `${host.id} certified a different root of size ${due.size}`);
-    const { origin, cosigners, quorum } = this.#world.network;
-    const { verifier } = this.#world.signatures;
-    const verified = verifyNote(note, { origin, epoch: 0, cosigners, quorum, verifier });
+    const verified = verifyCosigned(note, this.#world);
     if (!verified.ok) this.fail("I6", `${host.id} certified ${due.size}: ${verified.error.detail}`);
     const incarnation = `${host.id}/${host.incarnation}`;
     const before = this.#certifiedSize.get(incarnation) ?? 0;

@@ -235,17 +235,18 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   for (const host of hosts) void host.boot();
   await scheduler.run(scheduler.nowMs + 6000, afterEach);
   const healedMs = scheduler.nowMs;
-  const healedLeaves = Math.max(...core.map((host) => host.machine?.state.log.size ?? 0));
   const states = new StateComparison(hosts, (state) => state.image());
   await requireProgress(world, clients, { core, afterEach });
   const endMs = Math.max(scheduler.nowMs + 8000, plan.stormMs + plan.healMs);
   await scheduler.run(endMs - settleMs, afterEach);
   if (world.check.failure !== undefined) return;
-  // An update was published since the network healed, which makes a checkpoint due.
-  const leaves = Math.max(healedLeaves + 1, ...core.map((host) => host.head?.due.size ?? 0));
-  const messages = world.check.messages.length;
+  const goal = {
+    leaves: Math.max(...core.map((host) => host.head?.due.size ?? 0)),
+    height: world.check.heights,
+    messages: world.check.messages.length,
+  };
   await scheduler.run(endMs + (plan.stress?.slackMs ?? 0), afterEach);
-  if (world.check.failure === undefined) checkConvergence(world, hosts, { leaves, messages });
+  if (world.check.failure === undefined) checkConvergence(world, hosts, goal);
   const difference = states.end(core[0]?.id ?? "");
   if (difference !== undefined) world.check.fail("I9", difference);
   world.check.checkConvictions(hosts, healedMs);
@@ -290,13 +291,24 @@ function shutDown(writer: SimWriter): void {
 }
 
 /**
- * I24: sends requests until enough are accepted. One round may not suffice: a writer that is still recovering may drop
+ * I24: sends requests until enough are accepted, and one through each writer. One round may not suffice: a writer that is still recovering may drop
  * them.
  */
 async function requireProgress(world: World, clients: Clients, phase: HealedPhase): Promise<void> {
   const { scheduler, check, plan } = world;
   const before = { messages: check.messages.length, updates: check.published.size };
+  // A writer that has lost its disk signs again only if n − f others run.
+  const { n, f } = world.network.faults;
+  const required = phase.core.filter(
+    (one) => phase.core.length > n - f || !world.hadDiskFault(one),
+  );
+  const earlier = new Set(world.submitted.keys());
+  const idle = (): readonly SimWriter[] => {
+    const ordered = check.messages.slice(before.messages).filter((text) => !earlier.has(text));
+    return required.filter(({ id }) => !ordered.some((text) => world.submitted.get(text) === id));
+  };
   const enough = (): boolean =>
+    idle().length === 0 &&
     check.messages.length - before.messages >= progressMin.messages &&
     check.published.size - before.updates >= progressMin.updates;
   const endMs = scheduler.nowMs + plan.healMs + (plan.stress?.slackMs ?? 0);
@@ -309,7 +321,7 @@ async function requireProgress(world: World, clients: Clients, phase: HealedPhas
   const updates = check.published.size - before.updates;
   check.fail(
     "I24",
-    `${messages} messages and ${updates} updates accepted after the network healed: ${summarise(phase.core)}`,
+    `${messages} messages and ${updates} updates accepted after the network healed, none through [${idle().map(({ id }) => id)}]: ${summarise(phase.core)}`,
   );
 }
 
@@ -327,21 +339,26 @@ function submitMore(world: World, clients: Clients, core: readonly SimWriter[]):
 
 /**
  * I8, I23: the healed hosts are at nearly the same commit, have every message that was ordered {@link settleMs}
- * ago, and have a certified checkpoint of at least `leaves`.
+ * ago, and have a checkpoint with every update that was published, and every leaf that was certified, by then.
  */
 function checkConvergence(
   { check }: World,
   hosts: World["honest"],
-  { leaves, messages }: { readonly leaves: number; readonly messages: number },
+  { leaves, height, messages }: Readonly<Record<"leaves" | "height" | "messages", number>>,
 ): void {
   const down = hosts.find(({ machine }) => machine === undefined);
   if (down !== undefined) return check.fail("I23", `${down.id} is down: ${down.halted}`);
   const commits = hosts.map((host) => host.machine?.state.commit.index ?? 0);
   if (Math.max(...commits) - Math.min(...commits) > commitGapMax)
     check.fail("I23", `hosts did not converge: ${summarise(hosts)}`);
-  const behind = hosts.filter((host) => (host.head?.due.size ?? 0) < leaves);
+  const behind = hosts.filter(
+    ({ head }) => head === undefined || head.due.size < leaves || head.due.height < height,
+  );
   if (behind.length > 0)
-    check.fail("I23", `${leaves} leaves are not proven by: ${summarise(behind)}`);
+    check.fail(
+      "I23",
+      `${height} heights and ${leaves} leaves are not proven by: ${summarise(behind)}`,
+    );
   const counts = hosts.map((host) => host.machine?.state.messages ?? 0);
   if (counts.some((count) => count < messages || count > check.messages.length))
     check.fail(

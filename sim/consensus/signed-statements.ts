@@ -1,5 +1,6 @@
-import type { Author } from "../../src/core/base/index.ts";
+import type { Author, Result } from "../../src/core/base/index.ts";
 import type { Certificate } from "../../src/core/consensus/index.ts";
+import { verifyNote } from "../../src/core/crypto/index.ts";
 import {
   blockFromWire,
   blockOf,
@@ -94,4 +95,14 @@ export function countSigners(
       authors.add(ref.author);
   }
   return { index, digest, writers: authors.size };
+}
+
+/** Checks a checkpoint against a quorum that the simulator computes itself: any two must share an honest writer. */
+export function verifyCosigned(
+  note: string,
+  { network, signatures }: Pick<WorldContext, "network" | "signatures">,
+): Result<unknown> {
+  const { origin, epoch, cosigners, faults } = network;
+  const quorum = Math.floor((cosigners.length + faults.f) / 2) + 1;
+  return verifyNote(note, { origin, epoch, cosigners, quorum, verifier: signatures.verifier });
 }

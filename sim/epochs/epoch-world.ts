@@ -27,7 +27,7 @@ import { type DueRecord, messageKinds, signChange } from "../../src/core/mirror/
 import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/index.ts";
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
-import { countSigners } from "../consensus/signed-statements.ts";
+import { countSigners, verifyCosigned } from "../consensus/signed-statements.ts";
 import { SigningChecker } from "../consensus/signing-checker.ts";
 import { createSignatures } from "../kernel/crypto.ts";
 import { SimHttp } from "../kernel/http.ts";
@@ -512,7 +512,8 @@ export class EpochWorld implements EpochWorldContext {
     ledger.certified(host.name, size, root);
     const { network } = host;
     const isCertified = verifyCertified({ network, verifier: this.verifier }, note).ok;
-    ledger.require(isCertified, `${note} is not certified`);
+    const hasQuorum = verifyCosigned(note, { network, signatures: this.#signatures }).ok;
+    ledger.require(isCertified && hasQuorum, `${note} is not certified`);
     const decoded = readNote(note);
     const startSize = network.parent?.at.size ?? 0;
     ledger.require(

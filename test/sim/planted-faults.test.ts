@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { planOf, runEpochs, runPlan } from "../../sim/index.ts";
-import type { ConsensusInput } from "../../src/core/consensus/index.ts";
+import { type ConsensusInput, messagesOf } from "../../src/core/consensus/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
 import { PbftParticipant } from "../../src/core/pbft/participant.ts";
 import { Cosigning } from "../../src/core/replica/cosigning.ts";
-import { FollowerHost } from "../../src/core/replica/index.ts";
+import { FollowerHost, WriterHost } from "../../src/core/replica/index.ts";
 import { Rotation } from "../../src/core/sync/rotation.ts";
 import { isLong } from "../support/scope.ts";
 
@@ -155,3 +155,17 @@ for (const consensus of ["dag", "pbft"] as const)
         /^I9/,
       );
     });
+
+test("a seed fails if one healed writer orders nothing", async () => {
+  const withoutFirst = (step: WriterHost["step"]): WriterHost["step"] =>
+    function (this: WriterHost, input, nowMs) {
+      const isDropped =
+        input.type === "submit" &&
+        [...messagesOf(input.segment)].some((bytes) => Buffer.from(bytes).includes("via w0"));
+      return step.call(this, isDropped ? { type: "tick" } : input, nowMs);
+    };
+  const { failure } = await withMethod(WriterHost.prototype, "step", withoutFirst, () =>
+    runPlan(planOf(820017, { consensus: "pbft" })),
+  );
+  assert.match(failure ?? "none", /^I24 .* none through \[w0\]/);
+});
