@@ -97,7 +97,7 @@ export class DiskNemesis {
    */
   #wipe(host: SimWriter): void {
     const keepsGuard = this.#random.chance(0.5);
-    this.#world.recordDiskFault(host, keepsGuard ? "lost" : "forgot");
+    this.#world.recordDiskFault(host, "lost");
     this.#note(keepsGuard ? "log lost" : "disk lost", host);
     host.crash("power");
     if (keepsGuard) host.disk.remove("/data/log");

@@ -16,6 +16,7 @@ import {
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
 import { AcceptedRequests } from "./accepted-requests.ts";
+import { contentDigest } from "./messages.ts";
 import { countSigners, lastSignedPosition, verifyCosigned } from "./signed-statements.ts";
 import { SigningChecker } from "./signing-checker.ts";
 import type {
@@ -67,6 +68,7 @@ const convictedWithinMs = 10_000;
 export class InvariantChecker implements HostObserver {
   readonly #world: WorldContext;
   readonly #commits: Digest[] = [];
+  readonly #contents = new Map<number, string>();
   readonly #roots = new Map<number, string>();
   readonly #heights: string[] = [];
   readonly #outcomes = new Map<Digest, string>();
@@ -79,8 +81,10 @@ export class InvariantChecker implements HostObserver {
   /** Application messages in the canonical order. */
   readonly messages: string[] = [];
   readonly #indices = new Map<string, number>();
-  /** Message → index that was acknowledged to its client. */
-  readonly acked = new Map<string, number>();
+  /** `host/ticket` → the application message for which that host has issued the ticket. */
+  readonly #tickets = new Map<string, string>();
+  /** `host/incarnation` → the last batch that it has executed. */
+  readonly #executed = new Map<string, number>();
   readonly published = new Set<Digest>();
   /** Writers that evidence accuses. */
   readonly offenders = new Set<Author>();
@@ -140,18 +144,28 @@ export class InvariantChecker implements HostObserver {
     },
   ): void {
     if (!host.isHonest) return;
+    const incarnation = `${host.id}/${host.incarnation}`;
+    if (batch.index <= (this.#executed.get(incarnation) ?? 0))
+      this.fail("I12", `${host.id} executed commit ${batch.index} again`);
+    this.#executed.set(incarnation, batch.index);
+    if (!this.#recordOnce(this.#contents, batch.index, contentDigest(batch)))
+      this.fail("I2", `${host.id} executed other content in commit ${batch.index}`);
     this.#requests.onExecuted(batch);
     let index = position.firstMessage;
     for (const { text, ticket, author } of messagesIn(batch, position.appends)) {
       if (index === this.messages.length) this.#appendMessage(text, author);
       else if (this.messages[index] !== text)
         this.fail("I2", `${host.id} has "${text}" at ${index}, others "${this.messages[index]}"`);
-      if (ticket !== 0) {
-        this.acked.set(text, index);
-        this.#world.onAcknowledged(host, text);
-      }
+      if (ticket !== 0) this.#acknowledge(host, ticket, text);
       index++;
     }
+  }
+
+  /** I8: the client that holds a ticket is told the position of its own message. */
+  #acknowledge(host: HostInfo, ticket: number, text: string): void {
+    if (this.#tickets.get(`${host.id}/${ticket}`) !== text)
+      this.fail("I8", `${host.id} acknowledged "${text.trimEnd()}" to another client`);
+    this.#world.onAcknowledged(host, text);
   }
 
   #appendMessage(text: string, author: Author): void {
@@ -316,11 +330,19 @@ export class InvariantChecker implements HostObserver {
         "I26",
         `${host.id} knows that ${certified} leaves are certified, and proves ${proven}`,
       );
+    if (host.head !== undefined && !verifyCosigned(host.head.note, this.#world).ok)
+      this.fail("I26", `${host.id} has a checkpoint that no quorum cosigned`);
     const sent = this.#signing.sentPosition(host.id);
     const known = lastSignedPosition(recovery, host.author);
     if (!recovery.maySign) return this.#world.sometimes("a host that may not sign after a restart");
     if (known < sent && !this.#world.mayForget(host))
       this.fail("I7", `${host.id} sent round ${sent}; its disk knows of ${known} and would sign`);
+    const cosigned = this.#signing.cosignedSize(host.id);
+    if ((recovery.guard.checkpoint?.size ?? 0) < cosigned && !this.#world.mayForget(host))
+      this.fail(
+        "I7",
+        `${host.id} cosigned ${cosigned} leaves; its disk does not know, and would sign`,
+      );
   }
 
   halted(host: HostInfo, error: unknown): void {
@@ -334,7 +356,9 @@ export class InvariantChecker implements HostObserver {
     if (host.isHonest) this.fail("H", `${host.id} stopped: ${text}`);
   }
 
-  submitted(host: HostInfo, segment: Segment): void {
+  submitted(host: HostInfo, segment: Segment, ticket: number): void {
+    const [message] = segment.kind === messageKinds.application ? messagesOf(segment) : [];
+    if (message) this.#tickets.set(`${host.id}/${ticket}`, Buffer.from(message).toString());
     if (host.isHonest) this.#requests.onAccepted(host, segment);
   }
 
@@ -342,11 +366,5 @@ export class InvariantChecker implements HostObserver {
   checkOrdered(): void {
     const { lost } = this.#requests;
     if (lost !== undefined) this.fail("L", lost);
-  }
-
-  /** I8: every acknowledged message is at the index that its client was given. */
-  checkAcknowledged(): void {
-    for (const [text, index] of this.acked)
-      if (this.messages[index] !== text) this.fail("I8", `"${text}" was acknowledged at ${index}`);
   }
 }

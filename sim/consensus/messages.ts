@@ -1,3 +1,4 @@
+import { createHash } from "node:crypto";
 import type { Result } from "../../src/core/base/index.ts";
 import {
   decodeRelayMessage,
@@ -5,6 +6,7 @@ import {
   isRelayMessage,
   type RelayMessage,
 } from "../../src/core/broadcast/index.ts";
+import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
 import {
   type DagMessage,
   decodeDagMessage,
@@ -59,4 +61,14 @@ export function unwrapRelayed(frame: Uint8Array): Uint8Array {
 export function decodeMessage(frame: Uint8Array): Result<PeerMessage> {
   if (isRelayMessage(frame)) return decodeRelayMessage(frame);
   return isDagMessage(frame) ? decodeDagMessage(frame) : decodeHostMessage(frame);
+}
+
+/** Returns a digest of all that execution reads of a batch. */
+export function contentDigest({ tsMs, payloads }: AcceptedBatch): string {
+  const hash = createHash("sha256").update(`${tsMs}`);
+  for (const { author, segments } of payloads)
+    for (const segment of segments)
+      for (const bytes of messagesOf(segment))
+        hash.update(`;${author} ${segment.kind} ${bytes.length} `).update(bytes);
+  return hash.digest("hex");
 }

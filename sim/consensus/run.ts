@@ -297,15 +297,10 @@ function shutDown(writer: SimWriter): void {
 async function requireProgress(world: World, clients: Clients, phase: HealedPhase): Promise<void> {
   const { scheduler, check, plan } = world;
   const before = { messages: check.messages.length, updates: check.published.size };
-  // A writer that has lost its disk signs again only if n − f others run.
-  const { n, f } = world.network.faults;
-  const required = phase.core.filter(
-    (one) => phase.core.length > n - f || !world.hadDiskFault(one),
-  );
   const earlier = new Set(world.submitted.keys());
   const idle = (): readonly SimWriter[] => {
     const ordered = check.messages.slice(before.messages).filter((text) => !earlier.has(text));
-    return required.filter(({ id }) => !ordered.some((text) => world.submitted.get(text) === id));
+    return phase.core.filter(({ id }) => !ordered.some((text) => world.submitted.get(text) === id));
   };
   const enough = (): boolean =>
     idle().length === 0 &&
@@ -365,7 +360,6 @@ function checkConvergence(
       "I8",
       `${messages} messages are ordered, not ${counts.join(" ")}: ${summarise(hosts)}`,
     );
-  check.checkAcknowledged();
   for (const { path, digest } of hosts[0]?.files() ?? [])
     if (!hosts.some((host) => host.blobs.has(digest)))
       return check.fail("I8", `no host has the content of ${path}`);

@@ -81,7 +81,11 @@ export function countSigners(
     if (!decoded.ok) return undefined;
     const { index, digest, votes } = decoded.value;
     const isValid = verifyCertificate(decoded.value, pbftConfigOf(network), verifier).ok;
-    return { index, digest, writers: isValid ? votes.length : 0 };
+    return {
+      index,
+      digest,
+      writers: isValid ? new Set(votes.map(({ author }) => author)).size : 0,
+    };
   }
   const decoded = readDagCertificate(bytes);
   if (!decoded.ok) return undefined;

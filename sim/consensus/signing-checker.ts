@@ -18,7 +18,8 @@ export class SigningChecker {
   /** `keys/slot` → digest signed for that slot. A slot is a round, a vote, or `c` and the size of a checkpoint. */
   readonly #signed = new Map<string, string>();
   readonly #sentPosition = new Map<string, number>();
-  /** Sender → the highest view for which it signed a view change. */
+  readonly #cosignedSize = new Map<string, number>();
+  /** Sender → the highest view for which it signed a view change or a vote. */
   readonly #movedToView = new Map<string, number>();
   #lastFrame: Uint8Array | undefined;
 
@@ -29,6 +30,11 @@ export class SigningChecker {
   /** The highest round or index for which a sender has sent its signature. */
   sentPosition(id: string): number {
     return this.#sentPosition.get(id) ?? 0;
+  }
+
+  /** The largest size of the log for which a sender has sent its cosignature. */
+  cosignedSize(id: string): number {
+    return this.#cosignedSize.get(id) ?? 0;
   }
 
   /** I4: no honest key signs two statements for one slot, even across restarts. I5: nor a vote in a view that it left. */
@@ -46,7 +52,8 @@ export class SigningChecker {
     if (signed?.author !== author) return;
     const { slot, digest, position, view = movedTo } = signed;
     if (!this.#signed.has(`${keys}/${slot}`) && view < movedTo && !sender.hadDiskFault)
-      this.#fail("I5", `${id} signed ${slot} after its view change to ${movedTo}`);
+      this.#fail("I5", `${id} signed ${slot} after it had moved to view ${movedTo}`);
+    this.#movedToView.set(id, Math.max(movedTo, view));
     if (this.#conflicts(`${keys}/${slot}`, digest))
       this.#fail("I4", `${id} signed two statements for ${slot}`);
     this.#sentPosition.set(id, Math.max(this.sentPosition(id), position));
@@ -58,6 +65,7 @@ export class SigningChecker {
       return this.#fail("I4", `${id} sent an unreadable message: ${message.error.code}`);
     if (message.value.type !== "cosignature") return;
     const { size, root } = message.value;
+    this.#cosignedSize.set(id, Math.max(this.cosignedSize(id), size));
     if (this.#conflicts(`${keys}/c${size}`, Buffer.from(root).toString("hex")))
       this.#fail("I4", `${id} cosigned two roots of size ${size}`);
   }

@@ -311,8 +311,8 @@ export class SimWriter extends SimHost {
 
   #submit(segment: Segment): number | undefined {
     if (!this.acceptsRequests) return undefined;
-    this.world.check.submitted(this, segment);
     const ticket = this.#nextTicket++;
+    this.world.check.submitted(this, segment, ticket);
     this.#push({ type: "submit", ticket, segment });
     return ticket;
   }

@@ -24,7 +24,7 @@ export interface WriterInfo extends HostInfo {
   readonly author: Author;
   readonly machine: Pick<WriterHost, "recent"> | undefined;
   /** The newest checkpoint that it can prove to be certified. */
-  readonly head: { readonly due: Pick<DueRecord, "size"> } | undefined;
+  readonly head: { readonly due: Pick<DueRecord, "size">; readonly note: string } | undefined;
 }
 
 /** An event for human readers: in timelines, and in the output of `smalti simulate`. */
@@ -56,7 +56,7 @@ export interface HostObserver {
   found(host: HostInfo, evidence: Verdict): void;
   convicted(host: HostInfo, evidence: ProvenOffence): void;
   disconnected(host: HostInfo, peer: Author, code: string): void;
-  submitted(host: HostInfo, segment: Segment): void;
+  submitted(host: HostInfo, segment: Segment, ticket: number): void;
   sent(host: WriterInfo, frame: Uint8Array): void;
   certificate(host: HostInfo, certificate: Certificate): void;
   recovered(host: WriterInfo, recovery: HostRecovery): void;

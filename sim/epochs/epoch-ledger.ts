@@ -2,6 +2,7 @@ import type { Digest } from "../../src/core/base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../../src/core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
+import { contentDigest } from "../consensus/messages.ts";
 
 /** What all hosts of one network must agree on: batches, roots of the transparency log, and successors of epochs. */
 export class EpochLedger {
@@ -36,11 +37,12 @@ export class EpochLedger {
 
   /** Returns whether no host has executed the batch before. */
   executed(name: string, batch: AcceptedBatch): boolean {
-    const { index, digest } = batch;
+    const { index } = batch;
+    const digest = `${batch.digest} ${contentDigest(batch)}`;
     const texts = textsOf(batch);
     const known = this.#batches.get(index);
     this.require(
-      known === undefined || (known.digest === digest && `${known.texts}` === `${texts}`),
+      known === undefined || known.digest === digest,
       `${name} executed a different batch ${index} than the others`,
     );
     if (known !== undefined) return false;

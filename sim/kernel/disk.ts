@@ -1,5 +1,5 @@
 import { constants } from "node:fs";
-import { dirname } from "node:path";
+import { dirname, normalize } from "node:path";
 import type { Prng } from "../../src/core/base/index.ts";
 import type { FileSystem, OpenFile } from "../../src/io/ports/index.ts";
 
@@ -38,6 +38,12 @@ type Outcome = "go" | "short" | "misdirected" | "then-crash" | "dead";
 
 function ioError(code: string, path: string): Error {
   return Object.assign(new Error(`${code}: ${path}`), { code, syscall: "sim" });
+}
+
+/** I19: nothing is touched outside the data and key directories. */
+function checkPath(path: string): void {
+  if (!/^\/(data|keys)(\/|$)/.test(normalize(path)))
+    throw new Error(`${path} is outside the data and key directories of a host`);
 }
 
 function grow(bytes: Buffer, size: number): Buffer {
@@ -141,9 +147,7 @@ export class SimDisk implements FileSystem {
   // ── file system ──
 
   async open(path: string, flags: number): Promise<OpenFile> {
-    // I19: nothing is touched outside the data and key directories.
-    if (!/^\/(data|keys)\//.test(path))
-      throw new Error(`${path} is outside the data and key directories of a host`);
+    checkPath(path);
     const generation = this.#generation;
     let content = this.#files.get(path);
     if (content === undefined && (flags & constants.O_CREAT) === 0) throw ioError("ENOENT", path);
@@ -194,10 +198,12 @@ export class SimDisk implements FileSystem {
   }
 
   async mkdir(path: string): Promise<void> {
+    checkPath(path);
     this.#directories.add(path);
   }
 
   async readdir(path: string): Promise<readonly string[]> {
+    if (path !== "/") checkPath(path);
     if (path !== "/" && !this.#directories.has(path)) throw ioError("ENOENT", path);
     const names = [...this.#files.keys(), ...this.#directories].filter(
       (name) => dirname(name) === path && name !== path,
@@ -206,6 +212,7 @@ export class SimDisk implements FileSystem {
   }
 
   async unlink(path: string): Promise<void> {
+    checkPath(path);
     if (!this.#files.has(path)) throw ioError("ENOENT", path);
     await this.#runStep(path, this.#generation, () => this.#files.delete(path));
   }

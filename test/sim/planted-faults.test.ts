@@ -169,3 +169,36 @@ test("a seed fails if one healed writer orders nothing", async () => {
   );
   assert.match(failure ?? "none", /^I24 .* none through \[w0\]/);
 });
+
+type WriterStep = ReturnType<WriterHost["step"]>;
+
+/** Invariant → a fault in what every writer's state machine tells its host to do. */
+const faultySteps: Readonly<Record<string, (step: WriterStep) => WriterStep>> = {
+  I7: (step) => ({
+    ...step,
+    records: step.records.filter(({ type }) => type !== "guard-checkpoint"),
+  }),
+  I8: (step) => ({
+    ...step,
+    effects: step.effects.map((effect) => {
+      if (effect.type !== "accepted") return effect;
+      const payloads = effect.batch.payloads.map((payload) => ({
+        ...payload,
+        tickets: payload.tickets.map((ticket) => ticket && ticket + 1),
+      }));
+      return { ...effect, batch: { ...effect.batch, payloads } };
+    }),
+  }),
+};
+
+for (const [invariant, alter] of Object.entries(faultySteps))
+  test(`a seed fails if writers break ${invariant}`, async () => {
+    const altered = (step: WriterHost["step"]): WriterHost["step"] =>
+      function (this: WriterHost, input, nowMs) {
+        return alter(step.call(this, input, nowMs));
+      };
+    const { failure } = await withMethod(WriterHost.prototype, "step", altered, () =>
+      runPlan(planOf(820017, { consensus: "pbft" })),
+    );
+    assert.match(failure ?? "none", new RegExp(`^${invariant} `));
+  });
