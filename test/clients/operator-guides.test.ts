@@ -50,11 +50,12 @@ function newcomer(): void {
     const [mirror = "", get = ""] = page.next().map((line) => line.replace(/ +#.*/, ""));
     const [, LINK = ""] =
       /smalti get '(.+)'/.exec(await follow(terminal, [install, serve], { DIR: "docs" })) ?? [];
-    const untilExported = "until [ -f mirror/README.md ]; do kill -0 $! || exit; sleep 0.1; done";
-    const exporting = `(${mirror.replace("/srv/", "")} & ${untilExported}; kill $!; wait)`;
+    const untilExported =
+      "until grep -qs exported export.log; do kill -0 $! || exit; sleep 0.1; done";
+    const exporting = `(${mirror.replace("/srv/", "")} >export.log 2>&1 & ${untilExported}; kill $!; wait)`;
     await follow(terminal, [exporting, `(mkdir plain && cd plain && ${get})`, ...rest], { LINK });
     page.next();
-    for (const directory of ["copy", "mirror"])
+    for (const directory of ["copy", "mirror/docs", "plain/docs"])
       assert.equal(readFileSync(join(terminal.directory, directory, "README.md"), "utf8"), readme);
     assert.match(
       readFileSync(join(terminal.directory, "copy/dists/stable/InRelease"), "utf8"),
