@@ -95,8 +95,8 @@ export const syncMutants = [
   },
   {
     file: "core/sync/history-sources.js",
-    find: "source.patienceMs <= 0",
-    put: "source.hasDelivered || source.patienceMs <= 0",
+    find: "source.allowanceMs <= 0",
+    put: "source.hasDelivered || source.allowanceMs <= 0",
     says: "dropped history: a joiner is ready while the only keeper is still sending",
     test: "core/sync/history",
   },

@@ -8,15 +8,15 @@ const retryMs = { firstMs: 3000, maxMs: 3_600_000 };
  * How long the host waits for a source at most, and the least that a failure or a delivery costs it, milliseconds. Only
  * the time of its visits and its failures count, never the host's pauses.
  */
-const patienceMs = { most: 180_000, perFailure: 15_000, perDelivery: 1000 };
-/** The rate that keeps a source's patience from running out. It is an eighth of the slowest supported line's. */
+const allowanceMs = { most: 180_000, perFailure: 15_000, perDelivery: 1000 };
+/** The rate that keeps a source's allowance from running out. It is an eighth of the slowest supported line's. */
 const bytesPerMs = 8;
 const sourcesMax = 256;
 
 interface Source {
   readonly backoff: Backoff;
   dueMs: number;
-  patienceMs: number;
+  allowanceMs: number;
   hasDelivered: boolean;
   /** Whether it has claimed to lack the batches since it last delivered some. */
   claimsDropped: boolean;
@@ -32,7 +32,7 @@ export class HistorySources {
       this.#sources.set(url, {
         backoff: new Backoff(retryMs),
         dueMs: Number.NEGATIVE_INFINITY,
-        patienceMs: patienceMs.most,
+        allowanceMs: allowanceMs.most,
         hasDelivered: false,
         claimsDropped: false,
       });
@@ -46,7 +46,7 @@ export class HistorySources {
   /** Reports the sources for whose responses the host is waiting from now on. */
   onBusy(urls: ReadonlySet<string>, nowMs: number): void {
     const { urls: before = [], sinceMs = nowMs } = this.#busy ?? {};
-    for (const url of before) this.#source(url).patienceMs -= nowMs - sinceMs;
+    for (const url of before) this.#source(url).allowanceMs -= nowMs - sinceMs;
     this.#busy = { urls, sinceMs: nowMs };
   }
 
@@ -57,20 +57,20 @@ export class HistorySources {
     const outcome = outcomes.get("history") ?? { kind: isSilent ? "silent" : "discarded" };
     switch (outcome.kind) {
       case "new":
-        return this.#onDelivered(source, outcome.bytes / bytesPerMs - patienceMs.perDelivery);
+        return this.#onDelivered(source, outcome.bytes / bytesPerMs - allowanceMs.perDelivery);
       case "overtaken":
-        // The host has advanced, so this visit is free. Otherwise a faster source could use up an honest one's patience.
+        // The host has advanced, so this visit is free. Otherwise a faster source could use up an honest one's allowance.
         return this.#onDelivered(source, nowMs - startedMs);
       case "discarded":
-        source.patienceMs = patienceMs.most;
+        source.allowanceMs = allowanceMs.most;
         source.dueMs = nowMs + retryMs.firstMs;
         return;
       default: {
         const delayMs = source.backoff.next();
         source.dueMs = nowMs + delayMs;
-        source.patienceMs -= source.hasDelivered
-          ? Math.max(patienceMs.perFailure, delayMs)
-          : patienceMs.most;
+        source.allowanceMs -= source.hasDelivered
+          ? Math.max(allowanceMs.perFailure, delayMs)
+          : allowanceMs.most;
         // A source with a gap of its own has no certificate for the batches before that gap, and sends none.
         source.claimsDropped ||=
           outcome.kind === "empty" ||
@@ -85,8 +85,8 @@ export class HistorySources {
       other.backoff.reset();
       other.dueMs = Number.NEGATIVE_INFINITY;
     }
-    const leftMs = source.hasDelivered ? Math.max(0, source.patienceMs) : patienceMs.most;
-    source.patienceMs = Math.min(patienceMs.most, leftMs + earnedMs);
+    const leftMs = source.hasDelivered ? Math.max(0, source.allowanceMs) : allowanceMs.most;
+    source.allowanceMs = Math.min(allowanceMs.most, leftMs + earnedMs);
     [source.hasDelivered, source.claimsDropped] = [true, false];
   }
 
@@ -96,7 +96,7 @@ export class HistorySources {
   }
 
   /**
-   * Whether all but f + c writers claim to lack the batches, and the other sources have used up their patience. Any number
+   * Whether all but f + c writers claim to lack the batches, and the other sources have used up their allowance. Any number
    * of configured sources may be retired, so a host that asks no writers needs one claim. This only lets a joining host
    * report that it is ready. The requests go on.
    */
@@ -110,7 +110,7 @@ export class HistorySources {
     return (
       dropped >= Math.min(counted.length, needed) &&
       sourcesOf([...committee, ...configured]).every(
-        (source) => source.claimsDropped || source.patienceMs <= 0,
+        (source) => source.claimsDropped || source.allowanceMs <= 0,
       )
     );
   }

@@ -84,7 +84,7 @@ export class SyncLoop {
     return this.#isHistoryGone;
   }
 
-  /** Whether the host has not been current for so long that it also asks convicted sources. */
+  /** Whether the host has been behind or stale for so long that it also asks convicted sources. */
   get isStranded(): boolean {
     return this.#isStranded;
   }

@@ -109,7 +109,7 @@ export function openEpochStorage(
     options.usesFormerWriters
       ? formerWriters(options.newest, archive.height(content.height + 1)?.leaf)
       : [];
-  // Content is verified anyway. Without it, a host may never execute the pardon of its only running source.
+  // A pardon may come after an update whose content only the pardoned source has. Content is verified anyway.
   const mayAsk = (source: string): boolean => isTrusted(source) || host.catchUp.isStranded;
   const writers = (): readonly string[] =>
     [...new Set([...options.sources, ...former()])].filter(mayAsk);

@@ -78,7 +78,7 @@ export class CatchUp {
     return this.#loop.transfer;
   }
 
-  /** Whether the host has not been current for so long that it also asks convicted sources. */
+  /** Whether the host has been behind or stale for so long that it also asks convicted sources. */
   get isStranded(): boolean {
     return this.#loop.isStranded;
   }
