@@ -15,6 +15,7 @@ import {
 } from "../../src/core/mirror/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
+import { type CommitteeCheck, describeError } from "../kernel/checks.ts";
 import { AcceptedRequests } from "./accepted-requests.ts";
 import { contentDigest } from "./messages.ts";
 import { countSigners, lastSignedPosition, verifyCosigned } from "./signed-statements.ts";
@@ -72,7 +73,7 @@ export class InvariantChecker implements HostObserver {
   readonly #roots = new Map<number, string>();
   readonly #heights: string[] = [];
   readonly #outcomes = new Map<Digest, string>();
-  readonly #signing = new SigningChecker((invariant, detail) => this.fail(invariant, detail));
+  readonly #signing = new SigningChecker((check, detail) => this.fail(check, detail));
   readonly #requests = new AcceptedRequests();
   /** Certificates that were checked before. */
   readonly #certificates = new Set<string>();
@@ -103,8 +104,8 @@ export class InvariantChecker implements HostObserver {
     this.#world = world;
   }
 
-  fail(invariant: string, detail: string): void {
-    this.failure ??= `${invariant} at ${this.#world.scheduler.nowMs.toFixed(0)} ms: ${detail}`;
+  fail(check: CommitteeCheck, detail: string): void {
+    this.failure ??= `${check} at ${this.#world.scheduler.nowMs.toFixed(0)} ms: ${detail}`;
   }
 
   get commits(): number {
@@ -319,7 +320,7 @@ export class InvariantChecker implements HostObserver {
   }
 
   /**
-   * I7, I25: everything that a host sent is on its disk, or the host knows that it may not sign. I26: it can prove what
+   * I7: everything that a host sent is on its disk, or the host knows that it may not sign. I26: it can prove what
    * it knows to be certified.
    */
   recovered(host: WriterInfo, recovery: HostRecovery): void {
@@ -346,14 +347,10 @@ export class InvariantChecker implements HostObserver {
   }
 
   halted(host: HostInfo, error: unknown): void {
-    const text = error instanceof Error ? `${error.message}\n${error.stack}` : String(error);
-    if (error instanceof StorageError) {
-      this.#world.sometimes(`stopped: ${error.code}`);
-      if (host.isHonest && !this.#world.hadDiskFault(host))
-        this.fail("I21", `${host.id} stopped: ${text}`);
-      return;
-    }
-    if (host.isHonest) this.fail("H", `${host.id} stopped: ${text}`);
+    const isOfDisk = error instanceof StorageError;
+    if (isOfDisk) this.#world.sometimes(`stopped: ${error.code}`);
+    if (host.isHonest && !(isOfDisk && this.#world.hadDiskFault(host)))
+      this.fail("I21", `${host.id} stopped: ${describeError(error)}`);
   }
 
   submitted(host: HostInfo, segment: Segment, ticket: number): void {

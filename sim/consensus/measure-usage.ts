@@ -1,14 +1,11 @@
 import { limits } from "../../src/core/base/index.ts";
-import { Usage } from "../kernel/usage.ts";
+import type { Fail } from "../kernel/checks.ts";
+import { Usage, type UsageCheck } from "../kernel/usage.ts";
 import type { Stress } from "./stress.ts";
 import type { World } from "./world.ts";
 
 /** Starts to measure the honest hosts of a world with one committee. */
-export function measureUsage(
-  world: World,
-  { bulkBytes }: Stress,
-  fail: (check: string, detail: string) => void,
-): Usage {
+export function measureUsage(world: World, { bulkBytes }: Stress, fail: Fail<UsageCheck>): Usage {
   const { scheduler, links, http, plan } = world;
   // Each Byzantine writer may fill two messages in every round that hosts keep, and each writer its quota of suspended ones.
   const rounds = limits.gcRounds + limits.roundsAheadMax;

@@ -5,7 +5,7 @@ import type { WriterVitals } from "../../src/core/replica/index.ts";
 import { MaliciousPublisher } from "../adversaries/malicious-publisher.ts";
 import { withLimits } from "../kernel/small-limits.ts";
 import { StateComparison } from "../kernel/state-comparison.ts";
-import type { Usage, UsagePeaks } from "../kernel/usage.ts";
+import type { Usage, UsageCheck, UsagePeaks } from "../kernel/usage.ts";
 import { Clients } from "./clients.ts";
 import { Liveness } from "./liveness.ts";
 import { measureUsage } from "./measure-usage.ts";
@@ -72,7 +72,7 @@ export function runPlan(plan: Plan, watch?: (world: World) => void): Promise<Out
 async function runWorld(world: World, watch?: (world: World) => void): Promise<Outcome> {
   const { plan } = world;
   let expected: ExpectedFailure | undefined;
-  const onExceeded = (name: string, detail: string): void => {
+  const onExceeded = (name: UsageCheck, detail: string): void => {
     const fault = openFaultBehind(name, detail, world);
     if (fault === undefined) world.check.fail(name, detail);
     else expected ??= { fault, failure: `${name}: ${detail}` };
@@ -141,7 +141,9 @@ async function checkEnd(world: World, clients: Clients, usage: Usage | undefined
   const { check } = world;
   clients.paths.check();
   if (check.failure !== undefined || usage === undefined) return;
-  await usage.checkReleased(() => passHorizon(world, clients));
+  const old = usage.honestInputs();
+  if (old.length > 0) await passHorizon(world, clients);
+  usage.checkReleased(old);
   check.checkOrdered();
   await usage.checkHeap();
 }

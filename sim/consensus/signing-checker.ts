@@ -1,5 +1,6 @@
 import type { Author } from "../../src/core/base/index.ts";
 import { isPbftMessage } from "../../src/core/pbft/index.ts";
+import type { Fail } from "../kernel/checks.ts";
 import { decodeMessage, unwrapRelayed } from "./messages.ts";
 import { readSignedStatement, readViewChange } from "./signed-statements.ts";
 
@@ -14,7 +15,7 @@ interface Sender {
 
 /** Checks what honest writers sign, in worlds with one committee and with many. */
 export class SigningChecker {
-  readonly #fail: (invariant: string, detail: string) => void;
+  readonly #fail: Fail;
   /** `keys/slot` → digest signed for that slot. A slot is a round, a vote, or `c` and the size of a checkpoint. */
   readonly #signed = new Map<string, string>();
   readonly #sentPosition = new Map<string, number>();
@@ -23,7 +24,7 @@ export class SigningChecker {
   readonly #movedToView = new Map<string, number>();
   #lastFrame: Uint8Array | undefined;
 
-  constructor(fail: (invariant: string, detail: string) => void) {
+  constructor(fail: Fail) {
     this.#fail = fail;
   }
 

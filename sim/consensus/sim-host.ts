@@ -85,6 +85,7 @@ export abstract class SimHost {
       await new Promise<void>((resolve) => this.whenAwake(resolve));
     });
     this.disk.onCrash = () => this.crash("power");
+    this.disk.onOutside = (path) => world.check.fail("I19", `${id} accessed ${path}`);
     this.state = new SimStateStore((work) => void world.scheduler.after(200, work));
   }
 

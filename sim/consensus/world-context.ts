@@ -5,6 +5,7 @@ import type { AcceptedBatch, Certificate, Segment } from "../../src/core/consens
 import type { Signer } from "../../src/core/crypto/index.ts";
 import type { Appended, DueRecord, MirrorEvent } from "../../src/core/mirror/index.ts";
 import type { HostRecovery, WriterHost } from "../../src/core/replica/index.ts";
+import type { CommitteeCheck } from "../kernel/checks.ts";
 import type { Signatures } from "../kernel/crypto.ts";
 import type { SimHttp } from "../kernel/http.ts";
 import type { SimNetwork } from "../kernel/network.ts";
@@ -41,6 +42,7 @@ export type ProvenOffence = Pick<Verdict, "author" | "offence" | "detail">;
 
 /** Events that hosts report to the checks. */
 export interface HostObserver {
+  fail(check: CommitteeCheck, detail: string): void;
   accepted(host: HostInfo, batch: AcceptedBatch): void;
   executed(
     host: HostInfo,

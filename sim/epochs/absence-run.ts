@@ -2,7 +2,7 @@ import { limits, Prng } from "../../src/core/base/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
 import { makeFaulty } from "./epoch-adversary.ts";
 import type { EpochHost } from "./epoch-host.ts";
-import { requireStep, stepMs } from "./epoch-probe.ts";
+import { requireOrdered, requireStep, stepMs } from "./epoch-probe.ts";
 import { refound } from "./epoch-refound.ts";
 import { runAbsence, sendBulk } from "./epoch-return.ts";
 import { EpochWorld } from "./epoch-world.ts";
@@ -70,14 +70,13 @@ export class AbsenceRun {
     if (this.#draw("writers lie as sources", 0.7))
       for (const writer of this.#otherMembers.slice(-world.genesis.faults.f)) this.#corrupt(writer);
     await this.#sendMessages(5);
-    const { failure } = await runAbsence(world, {
+    await runAbsence(world, {
       host,
       rate: this.#pick([64, 128]),
       isOwnLine: !this.#draw("the sources have the slow lines", 0.3),
       isBusy: this.#draw("clients send during the return", 0.4),
       meanwhile: () => this.#runWithout(),
     });
-    if (failure !== undefined) world.failed.push(failure);
   }
 
   /** A reader whose writers were all replaced needs an honest neighbour. */
@@ -132,7 +131,7 @@ export class AbsenceRun {
       await world.run(200);
       world.send();
     }
-    await requireStep(this.world, "messages are not ordered", () => world.unordered.length === 0);
+    await requireOrdered(world);
     await world.run(2000);
   }
 
@@ -149,7 +148,7 @@ export class AbsenceRun {
       const isReady = (): boolean =>
         world.newest.epoch > epoch ||
         world.newest.machine?.state.membership.ready.has(joining.member.nodeKey) === true;
-      await requireStep(this.world, `${joining.name} does not get ready`, isReady);
+      await requireStep(this.world, ["I23", `${joining.name} does not get ready`], isReady);
     }
     world.change({ kind: "end-epoch" });
     await this.#awaitEpoch(epoch + 1);
@@ -177,7 +176,7 @@ export class AbsenceRun {
       this.world.newest.epoch < epoch &&
       this.#members.some((host) => !host.isHonest && host.epoch >= epoch);
     const startedMs = this.world.nowMs;
-    await requireStep(this.world, `epoch ${epoch} does not begin`, () => {
+    await requireStep(this.world, ["I23", `epoch ${epoch} does not begin`], () => {
       this.#isNeeded = this.world.nowMs > startedMs + stepMs / 5 && isWithheld();
       return this.#isNeeded || hasBegun();
     });

@@ -28,19 +28,19 @@ export async function refoundLiveCommittee(world: EpochWorld): Promise<boolean> 
   if (isLost || isolated?.writer === undefined || joining.length < 3) return false;
   const refounded = [isolated, ...joining];
   const others = world.hosts.filter((host) => !refounded.includes(host));
-  for (const member of refounded) for (const other of others) world.cut(member, other);
+  for (const member of refounded) for (const other of others) world.links.cut(member, other);
   // The others continue without it.
   await world.run(4000);
   refound(world, [isolated], { joining, isLost: false });
   await world.run(8000);
-  world.heal();
+  world.links.heal();
   // A writer that was down when the others stopped is one of f, and can order nothing alone.
   const hasStopped = (side: readonly EpochHost[]): boolean =>
     side.filter(({ writer }) => writer !== undefined).length <= network.faults.f;
   for (let ms = 0; ms < stopMs && !(hasStopped(refounded) && hasStopped(members)); ms += 500)
     await world.run(500);
   if (!hasStopped(refounded) || !hasStopped(members))
-    world.failed.push(new Error("two networks of one name keep ordering"));
+    world.fail("E-contest", "two networks of one name keep ordering");
   await chooseOldNetwork(world, members);
   return true;
 }

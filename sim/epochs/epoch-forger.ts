@@ -24,8 +24,6 @@ export function forgeWithOldKeys(world: EpochWorld): void {
     });
     const note = writeNote(checkpoint, lines, past.cosigners);
     if (verifyCertified({ network: past, verifier: world.verifier }, note).ok)
-      world.failed.push(
-        new Error(`retired keys certify a forged checkpoint of epoch ${past.epoch}`),
-      );
+      world.fail("E-old-keys", `retired keys certify a forged checkpoint of epoch ${past.epoch}`);
   }
 }

@@ -37,6 +37,7 @@ import {
 } from "../../src/core/replica/index.ts";
 import { createGuard } from "../../src/io/files/index.ts";
 import { SimBlobStore } from "../kernel/blob-store.ts";
+import { describeError } from "../kernel/checks.ts";
 import { SimDisk } from "../kernel/disk.ts";
 import type { HttpServer } from "../kernel/http.ts";
 import { failOnSkip } from "../kernel/no-skips.ts";
@@ -109,6 +110,7 @@ export class EpochHost implements EpochNode {
     this.keys.add(this.#firstPair);
     this.disk = new SimDisk(() => world.scheduler.sleep(1 + world.random.below(4)));
     this.disk.onCrash = () => this.crash("power");
+    this.disk.onOutside = (path) => world.fail("I19", `${name} accessed ${path}`);
     this.state = new SimStateStore((work) => void world.scheduler.after(100, work));
   }
 
@@ -159,6 +161,10 @@ export class EpochHost implements EpochNode {
     this.state.powerCut(this.world.random);
   }
 
+  #halt(error: unknown): void {
+    this.world.fail("I21", `${this.name} stopped: ${describeError(error)}`);
+  }
+
   /** Destroys the host with its disk and its keys. */
   destroy(): void {
     this.crash("kill");
@@ -174,7 +180,7 @@ export class EpochHost implements EpochNode {
     void this.#followerLoop?.stop();
     this.#writerLoop = undefined;
     this.#followerLoop = undefined;
-    this.world.disconnect(this);
+    this.world.links.disconnect(this);
     this.writer = undefined;
     this.follower = undefined;
     await Promise.all([this.#sync?.leave(), this.#supervisor?.stop()]);
@@ -182,7 +188,6 @@ export class EpochHost implements EpochNode {
 
   async #begin(previous: HostStore | undefined, carriedOver: readonly Submission[]): Promise<void> {
     const incarnation = ++this.incarnation;
-    const { world } = this;
     try {
       const { store, isGuardIntact, stage } = await this.#open(previous);
       if (incarnation !== this.incarnation) return;
@@ -211,7 +216,7 @@ export class EpochHost implements EpochNode {
       else this.#runWriter(recovery, carriedOver);
       this.#startServices();
     } catch (error) {
-      if (incarnation === this.incarnation && this.isUp) world.failed.push(error);
+      if (incarnation === this.incarnation && this.isUp) this.#halt(error);
     }
   }
 
@@ -303,7 +308,7 @@ export class EpochHost implements EpochNode {
       store: defined(this.store, "the store is open"),
       clock: this.#clock,
       perform: (effect) => incarnation === this.incarnation && this.#perform(effect),
-      onFatal: async (error) => void (incarnation === this.incarnation && world.failed.push(error)),
+      onFatal: async (error) => void (incarnation === this.incarnation && this.#halt(error)),
     });
     this.#peerRequests = new PeerRequestQueue(
       (request) => this.#serve(request, incarnation),
@@ -311,7 +316,7 @@ export class EpochHost implements EpochNode {
     );
     this.push({ type: "start" });
     for (const submission of carriedOver) this.push({ type: "submit", ...submission });
-    world.connect(this);
+    world.startWriter(this);
     this.#services.scheduleTimeUp();
     this.#reconcile();
   }
@@ -322,7 +327,7 @@ export class EpochHost implements EpochNode {
     if (incarnation !== this.incarnation) return 0;
     const frame = await this.store?.answer(request, (name) => this.writer?.recent(name));
     if (frame === undefined || incarnation !== this.incarnation) return 0;
-    const flow = world.sendFrame(this, request.link.peer, frame);
+    const flow = world.links.send(this, request.link.peer, frame);
     const sentMs = world.scheduler.nowMs;
     if (flow === undefined || frame.length < limits.payloadBytesMax / 2) return 0;
     while (flow.queuedBytes > 0) await world.scheduler.sleep(50);
@@ -354,15 +359,15 @@ export class EpochHost implements EpochNode {
     const { world } = this;
     switch (effect.type) {
       case "send":
-        return void world.sendFrame(this, effect.link.peer, effect.frame);
+        return void world.links.send(this, effect.link.peer, effect.frame);
       case "broadcast":
-        for (const { peer } of effect.links) world.sendFrame(this, peer, effect.frame);
+        for (const { peer } of effect.links) world.links.send(this, peer, effect.frame);
         return;
       case "serve-records":
       case "serve-range":
         return void this.#peerRequests?.enqueue(effect);
       case "disconnect":
-        return world.ban(this, effect.peer, effect.code);
+        return world.links.ban(this, effect.peer, effect.code);
       case "batches-needed":
         return void this.store?.batches.batches(effect.after, effect.until).then((batches) => {
           this.push({ type: "batches", batches });
@@ -457,7 +462,7 @@ export class EpochHost implements EpochNode {
       store: defined(this.store, "the store is open"),
       clock: this.#clock,
       perform: (effect) => incarnation === this.incarnation && this.#perform(effect),
-      onFatal: async (error) => void (incarnation === this.incarnation && world.failed.push(error)),
+      onFatal: async (error) => void (incarnation === this.incarnation && this.#halt(error)),
     });
     this.#followerLoop.push({ type: "start" });
   }
@@ -515,7 +520,7 @@ export class EpochHost implements EpochNode {
         hasEverything: () => true,
         clock: { ...sync.ports.clock, arrived: () => world.scheduler.sleep(1) },
         onMissing: () => undefined,
-        fatal: (error) => void (incarnation === this.incarnation && world.failed.push(error)),
+        fatal: (error) => void (incarnation === this.incarnation && this.#halt(error)),
       }),
     );
     const { self } = stage;
@@ -542,7 +547,7 @@ export class EpochHost implements EpochNode {
     const { world, name } = this;
     const process = ++this.#process;
     const isRunning = (): boolean => process === this.#process;
-    const fail = (error: unknown): void => void (isRunning() && world.failed.push(error));
+    const fail = (error: unknown): void => void (isRunning() && this.#halt(error));
     this.#sync = new SimSync({
       id: name,
       nodeKey: this.member.nodeKey,

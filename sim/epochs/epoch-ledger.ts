@@ -3,22 +3,22 @@ import { configurationDigest, type EpochConfiguration } from "../../src/core/com
 import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
 import { contentDigest } from "../consensus/messages.ts";
+import type { EpochCheck, Fail } from "../kernel/checks.ts";
 
 /** What all hosts of one network must agree on: batches, roots of the transparency log, and successors of epochs. */
 export class EpochLedger {
-  /** Invariants that did not hold. */
-  readonly #failed: unknown[];
-  /** Index → digest and texts of the batch. */
+  readonly #fail: Fail<EpochCheck>;
+  /** Index → the batch's digest, that of its content, and its texts. */
   readonly #batches = new Map<
     number,
-    { readonly digest: string; readonly texts: readonly string[] }
+    { readonly digest: string; readonly content: string; readonly texts: readonly string[] }
   >();
   readonly #batchIndices = new Map<string, number>();
   readonly #roots = new Map<number, string>();
   readonly #successors = new Map<number, Digest>();
 
-  constructor(failed: unknown[]) {
-    this.#failed = failed;
+  constructor(fail: Fail<EpochCheck>) {
+    this.#fail = fail;
   }
 
   /** Number of epochs whose end some host executed. */
@@ -31,25 +31,24 @@ export class EpochLedger {
     return this.#batchIndices.size;
   }
 
-  require(holds: boolean, message: string): void {
-    if (!holds) this.#failed.push(new Error(message));
-  }
-
   /** Returns whether no host has executed the batch before. */
   executed(name: string, batch: AcceptedBatch): boolean {
-    const { index } = batch;
-    const digest = `${batch.digest} ${contentDigest(batch)}`;
+    const { index, digest } = batch;
+    const content = contentDigest(batch);
     const texts = textsOf(batch);
     const known = this.#batches.get(index);
-    this.require(
-      known === undefined || known.digest === digest,
-      `${name} executed a different batch ${index} than the others`,
-    );
-    if (known !== undefined) return false;
-    this.#batches.set(index, { digest, texts });
+    if (known !== undefined) {
+      if (known.digest !== digest)
+        this.#fail("I1", `${name} executed a different batch ${index} than the others`);
+      else if (known.content !== content)
+        this.#fail("I2", `${name} executed other content in batch ${index}`);
+      return false;
+    }
+    this.#batches.set(index, { digest, content, texts });
     for (const text of texts) {
       const before = this.#batchIndices.get(text);
-      this.require(before === undefined, `${text} was ordered twice: ${before} and ${index}`);
+      if (before !== undefined)
+        this.#fail("I10", `${text} was ordered twice: ${before} and ${index}`);
       this.#batchIndices.set(text, index);
     }
     return true;
@@ -59,7 +58,7 @@ export class EpochLedger {
   certified(name: string, size: number, root: Uint8Array): void {
     const hex = Buffer.from(root).toString("hex");
     const known = this.#roots.get(size) ?? hex;
-    this.require(known === hex, `${name} has a different root of size ${size}`);
+    if (known !== hex) this.#fail("I9", `${name} has a different root of size ${size}`);
     this.#roots.set(size, hex);
   }
 
@@ -67,10 +66,8 @@ export class EpochLedger {
   ended(name: string, next: EpochConfiguration): void {
     const digest = configurationDigest(next);
     const known = this.#successors.get(next.epoch) ?? digest;
-    this.require(
-      known === digest,
-      `${name} enters a different epoch ${next.epoch} than the others`,
-    );
+    if (known !== digest)
+      this.#fail("E-successor", `${name} enters a different epoch ${next.epoch} than the others`);
     this.#successors.set(next.epoch, digest);
   }
 
@@ -95,7 +92,7 @@ export class EpochLedger {
 
   /** Returns the ledger of a second network that shares the history up to this commit and log size. */
   branch(position: { readonly commit: number; readonly size: number }): EpochLedger {
-    const other = new EpochLedger(this.#failed);
+    const other = new EpochLedger(this.#fail);
     for (const [index, batch] of this.#batches) other.#batches.set(index, batch);
     for (const [text, index] of this.#batchIndices) other.#batchIndices.set(text, index);
     for (const [size, root] of this.#roots) other.#roots.set(size, root);

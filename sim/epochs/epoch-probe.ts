@@ -6,16 +6,24 @@ import { sharedImage } from "./shared-entries.ts";
 /** The time within which the running hosts must complete a step, milliseconds. A stale lease may have to start it. */
 export const stepMs = 300_000;
 
-/** Runs a world until a condition holds. Fails the seed with `failure` if it never does. */
+/** Runs a world until a condition holds. Fails `check` if it never does. */
 export async function requireStep(
   world: EpochWorld,
-  failure: string,
+  [check, detail]: readonly ["I23" | "I24", string],
   holds: () => boolean,
 ): Promise<void> {
   for (let ms = 0; world.failed.length === 0 && !holds(); ms += 500) {
-    if (ms >= stepMs) world.failed.push(`${failure}: ${world.describe()}`);
+    if (ms >= stepMs) world.fail(check, `${detail}: ${world.describe()}`);
     await world.run(500);
   }
+}
+
+export function requireOrdered(world: EpochWorld): Promise<void> {
+  return requireStep(
+    world,
+    ["I24", "messages are not ordered"],
+    () => world.unordered.length === 0,
+  );
 }
 
 const runningHosts = ({ hosts }: EpochWorld): readonly EpochHost[] =>
@@ -26,7 +34,7 @@ export async function probeNetwork(world: EpochWorld): Promise<void> {
   await probeOrder(world);
   const { epoch } = world.newest;
   world.change({ kind: "end-epoch" });
-  await requireStep(world, `epoch ${epoch} does not end`, () =>
+  await requireStep(world, ["I23", `epoch ${epoch} does not end`], () =>
     runningHosts(world).every((host) => host.epoch > epoch),
   );
   await probeOrder(world);
@@ -40,7 +48,7 @@ export async function probeOrder(world: EpochWorld): Promise<void> {
         host !== world.replayer?.host &&
         world.newest.network.writers.some(({ name }) => name === host.name),
     );
-  await requireStep(world, "a writer does not sign", () =>
+  await requireStep(world, ["I24", "a writer does not sign"], () =>
     members().every(({ writer }) => writer?.vitals.isSigning === true),
   );
   const states = new StateComparison(runningHosts(world), sharedImage);
@@ -48,7 +56,7 @@ export async function probeOrder(world: EpochWorld): Promise<void> {
   for (const host of members()) world.send(0, host);
   await requireStep(
     world,
-    "messages are not ordered",
+    ["I24", "messages are not ordered"],
     () => world.unordered.length === 0 && world.executedTexts > before,
   );
   await requireCheckpoint(world);
@@ -56,18 +64,20 @@ export async function probeOrder(world: EpochWorld): Promise<void> {
   const certified = world.newest.head?.due.size ?? 0;
   const hasThem = ({ machine, head }: EpochHost): boolean =>
     (machine?.state.messages ?? 0) >= messages && (head?.due.size ?? 0) >= certified;
-  await requireStep(world, "a host does not follow", () => runningHosts(world).every(hasThem));
+  await requireStep(world, ["I23", "a host does not follow"], () =>
+    runningHosts(world).every(hasThem),
+  );
   const difference = states.end(members()[0]?.id ?? "");
-  if (difference !== undefined) world.failed.push(`I9 ${difference}`);
+  if (difference !== undefined) world.fail("I9", difference);
 }
 
 /** All that is executed gets certified. A checkpoint that nobody awaits is due only with a later batch. */
 async function requireCheckpoint(world: EpochWorld): Promise<void> {
   const leaves = world.newest.machine?.state.log.size ?? 0;
-  await requireStep(world, `${leaves} leaves are not certified`, () => {
+  await requireStep(world, ["I23", `${leaves} leaves are not certified`], () => {
     const isCertified = (world.newest.head?.due.size ?? 0) >= leaves;
     if (!isCertified) world.send();
     return isCertified;
   });
-  await requireStep(world, "messages are not ordered", () => world.unordered.length === 0);
+  await requireOrdered(world);
 }

@@ -20,7 +20,6 @@ export interface ReturnReport {
   /** From honest hosts. */
   readonly receivedBytes: number;
   readonly tookMs: number;
-  readonly failure: string | undefined;
 }
 
 /** From honest sources, a host receives at most this many times what it missed, plus `overheadBytes`. */
@@ -59,7 +58,7 @@ export async function runAbsence(world: EpochWorld, absence: Absence): Promise<R
   slowDown(world, absence);
   const [fromMs, fromBytes] = [scheduler.nowMs, world.honestBytesTo(host)];
   const { withinMs } = boundsOf(world, { host, rate, missedBytes });
-  world.linkBytes.delete(host);
+  world.links.honestBytes.delete(host);
   const goal = positionOf(world.newest);
   void host.boot();
   const isWaiting = (): boolean => !isCurrent(world, host, goal) && world.failed.length === 0;
@@ -73,17 +72,17 @@ export async function runAbsence(world: EpochWorld, absence: Absence): Promise<R
   const receivedBytes = world.honestBytesTo(host) - fromBytes;
   for (const { name } of world.hosts) lines.setRates(name, {});
   const what = `${host.name} missed ${missedBytes} bytes, and at ${rate} kB/s`;
-  const linkBytes = world.linkBytes.get(host) ?? 0;
+  const linkBytes = world.links.honestBytes.get(host) ?? 0;
   // It also has to receive what was ordered during its return.
   const bounds = boundsOf(world, { host, rate, missedBytes: world.orderedBytes - before });
-  const isWasteful = receivedBytes > bounds.bytesMax || linkBytes > bounds.linkBytesMax;
-  const waste = isWasteful
-    ? `${what} received ${receivedBytes}, ${linkBytes} of them over links`
-    : undefined;
-  const failure = isLate
-    ? `${what} is not current after ${Math.round(tookMs)} ms: ${world.describe()}`
-    : waste;
-  return { missedBytes, receivedBytes, tookMs, failure };
+  if (isLate)
+    world.fail(
+      "E-return",
+      `${what} is not current after ${Math.round(tookMs)} ms: ${world.describe()}`,
+    );
+  else if (receivedBytes > bounds.bytesMax || linkBytes > bounds.linkBytesMax)
+    world.fail("E-traffic", `${what} received ${receivedBytes}, ${linkBytes} of them over links`);
+  return { missedBytes, receivedBytes, tookMs };
 }
 
 function slowDown({ hosts, lines }: EpochWorld, { host, rate, isOwnLine }: Absence): void {

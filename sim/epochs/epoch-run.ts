@@ -50,24 +50,25 @@ export async function runEpochs(
   const { world, drawn } = await withLimits(overrides, async () => {
     const run = new (stress ? AbsenceRun : EpochRun)(seed, consensus, protocol);
     if (Object.keys(overrides).length > 0) run.drawn.add("small limits");
-    await run.run();
-    if (run.world.failed.length === 0) await probeNetwork(run.world);
-    if (run.world.failed.length === 0) await run.world.usage.checkHeap();
+    const { usage, failed } = run.world;
+    // A scenario may not be able to go on after a failure. That failure is the result.
+    await run.run().catch((error: unknown) => {
+      if (failed.length === 0) throw error;
+    });
+    const old = usage.honestInputs();
+    if (failed.length === 0) await probeNetwork(run.world);
+    if (failed.length === 0) usage.checkReleased(old);
+    if (failed.length === 0) await usage.checkHeap();
     return run;
   });
-  const [violation] = world.failed;
   return {
     epochs: world.epochs,
     acknowledged: world.acknowledged.size,
-    violation: violation === undefined ? undefined : describe(violation),
+    violation: world.failed[0],
     simulatedMs: world.scheduler.nowMs,
-    trace: world.trace(),
+    trace: world.links.trace(),
     drawn,
   };
-}
-
-function describe(violation: unknown): string {
-  return violation instanceof Error ? (violation.stack ?? violation.message) : String(violation);
 }
 
 /** Returns the same algorithm for three seeds in a row, since campaigns run only every third one with epochs. */
@@ -297,7 +298,7 @@ class EpochRun {
         });
       case 4:
         return this.#runScenario("one is cut off", () => {
-          for (const other of world.hosts) if (other !== victim) world.cut(victim, other);
+          for (const other of world.hosts) if (other !== victim) world.links.cut(victim, other);
         });
       case 5:
         return this.#runScenario("a state is lost", () => this.#loseState(victim));
@@ -308,7 +309,7 @@ class EpochRun {
       default:
         return this.#runScenario("no quorum on either side", () => {
           const [sideA, sideB] = [world.writers.slice(0, 2), world.writers.slice(2)];
-          for (const a of sideA) for (const b of sideB) world.cut(a, b);
+          for (const a of sideA) for (const b of sideB) world.links.cut(a, b);
         });
     }
   }
@@ -329,7 +330,7 @@ class EpochRun {
   }
 
   #heal(): void {
-    this.world.heal();
+    this.world.links.heal();
     for (const host of this.world.hosts)
       if (host.incarnation > 0 && !host.isDestroyed) void host.boot();
   }
@@ -366,7 +367,8 @@ class EpochRun {
       if (ms > 5000 && this.#hasConverged) return true;
     }
     if (world.failed.length === 0)
-      world.failed.push(
+      world.fail(
+        "I23",
         `the network did not converge: ${world.describe()}; unordered: ${world.unordered}`,
       );
     return false;
@@ -395,8 +397,7 @@ class EpochRun {
     const [rate, isOwnLine] = [this.#random.chance(0.5) ? 64 : 128, this.#random.chance(0.7)];
     this.drawn.add(`a ${isMember(host) ? "writer" : "follower"} returns over a slow line`);
     const meanwhile = (): Promise<void> => this.#goOnWithout();
-    const { failure } = await runAbsence(world, { host, rate, isOwnLine, meanwhile });
-    if (failure !== undefined) world.failed.push(failure);
+    await runAbsence(world, { host, rate, isOwnLine, meanwhile });
   }
 
   async #goOnWithout(): Promise<void> {

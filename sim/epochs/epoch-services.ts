@@ -139,7 +139,7 @@ export class EpochServices {
     const members = new Set(network.writers.map(({ nodeKey }) => nodeKey));
     const lost = defined(parent, "a refounded network has a parent").network.writers.flatMap(
       ({ nodeKey, name }) =>
-        members.has(nodeKey) ? [] : (world.findReachable(this.#host, name) ?? []),
+        members.has(nodeKey) ? [] : (world.links.findReachable(this.#host, name) ?? []),
     );
     const survivor = lost.find(({ head }) =>
       isAliveAfter(network, head?.note ?? "", world.verifier),

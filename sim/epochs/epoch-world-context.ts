@@ -12,6 +12,7 @@ import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import type { DueRecord } from "../../src/core/mirror/index.ts";
 import type { FollowerHost, HostInput, WriterHost } from "../../src/core/replica/index.ts";
 import type { StateStore } from "../../src/io/ports/index.ts";
+import type { EpochCheck, Fail } from "../kernel/checks.ts";
 import type { SimHttp } from "../kernel/http.ts";
 import type { Flow } from "../kernel/lines.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
@@ -44,6 +45,14 @@ export interface EpochNode {
   keyPairIn(network: Network): string | undefined;
 }
 
+/** The links as hosts see them. */
+interface HostLinks {
+  ban(host: EpochNode, peer: Author, code: string): void;
+  disconnect(host: EpochNode): void;
+  findReachable(from: EpochNode, name: string): EpochNode | undefined;
+  send(from: EpochNode, to: Author, frame: Uint8Array): Flow | undefined;
+}
+
 /** The epoch simulation as its hosts see it. */
 export interface EpochWorldContext {
   readonly scheduler: Scheduler;
@@ -57,19 +66,15 @@ export interface EpochWorldContext {
   readonly pushesHops: boolean;
   /** Returns the addresses that the operator of a new host is given. */
   addressesForJoining(host: EpochNode): readonly string[];
-  /** Errors that stopped a host, and violated invariants. */
-  readonly failed: unknown[];
+  readonly fail: Fail<EpochCheck>;
+  readonly links: HostLinks;
   signer(name: string): Signer;
   later(host: EpochNode, ms: number, run: () => void): void;
-  connect(host: EpochNode): void;
-  ban(host: EpochNode, peer: Author, code: string): void;
-  disconnect(host: EpochNode): void;
-  findReachable(from: EpochNode, name: string): EpochNode | undefined;
-  /** Returns the connection on which the frame is queued, if it is sent. */
-  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): Flow | undefined;
   submitToAll(kind: number, wire: Uint8Array): void;
   /** Voids what was submitted through this host: it no longer has to be ordered. */
   voidSubmissions(host: EpochNode): void;
+  /** Reports that a host runs as a writer of its epoch. */
+  startWriter(host: EpochNode): void;
   executed(host: EpochNode, batch: AcceptedBatch): void;
   certified(host: EpochNode, due: DueRecord, note: string): void;
   /** Reports that a host has found or executed evidence against the host with this node key. */

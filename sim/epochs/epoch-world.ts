@@ -1,13 +1,5 @@
-import { createHash } from "node:crypto";
 import type { Verdict } from "../../src/core/accountability/index.ts";
-import {
-  type Author,
-  type Digest,
-  defined,
-  limits,
-  Prng,
-  protocolVersions,
-} from "../../src/core/base/index.ts";
+import { type Digest, defined, Prng, protocolVersions } from "../../src/core/base/index.ts";
 import {
   type CommitteeChange,
   type EpochConfiguration,
@@ -29,13 +21,15 @@ import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
 import { countSigners, verifyCosigned } from "../consensus/signed-statements.ts";
 import { SigningChecker } from "../consensus/signing-checker.ts";
+import type { EpochCheck, Fail } from "../kernel/checks.ts";
 import { createSignatures } from "../kernel/crypto.ts";
 import { SimHttp } from "../kernel/http.ts";
-import { type Flow, Lines } from "../kernel/lines.ts";
+import { Lines } from "../kernel/lines.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { Usage } from "../kernel/usage.ts";
 import { EpochHost } from "./epoch-host.ts";
 import { EpochLedger } from "./epoch-ledger.ts";
+import { EpochLinks } from "./epoch-links.ts";
 import type { EpochReplayer } from "./epoch-replayer.ts";
 import type { EpochNode, EpochWorldContext } from "./epoch-world-context.ts";
 
@@ -66,13 +60,11 @@ interface RefoundingPosition {
 export class EpochWorld implements EpochWorldContext {
   readonly scheduler = new Scheduler();
   readonly lines = new Lines(this.scheduler);
+  readonly links: EpochLinks = new EpochLinks(this);
   readonly http = new SimHttp({
     scheduler: this.scheduler,
     lines: this.lines,
-    paths: {
-      delayMs: () => this.#delayMs(),
-      isCut: (from, to) => this.#partitioned.has([from, to].sort().join(" ")),
-    },
+    paths: this.links.paths,
   });
   readonly random: Prng;
   readonly usage: Usage;
@@ -81,19 +73,11 @@ export class EpochWorld implements EpochWorldContext {
   /** About one copy of all batches so far, bytes. */
   orderedBytes = 0;
   largestBatchBytes = 0;
-  /** Host → the bytes that honest writers have sent to it over links. */
-  readonly linkBytes = new Map<EpochHost, number>();
   readonly genesis: Network;
   readonly hosts: readonly EpochHost[];
-  /** Errors that stopped a host, and violated invariants. */
-  readonly failed: unknown[] = [];
+  readonly #failed: string[] = [];
+  readonly fail: Fail<EpochCheck> = (check, detail) => void this.#failed.push(`${check} ${detail}`);
   readonly #signatures = createSignatures(false);
-  /** Pairs of hosts that cannot reach each other. */
-  readonly #partitioned = new Set<string>();
-  readonly #lastMs = new Map<string, number>();
-  readonly #flows = new Map<string, Flow>();
-  readonly #links = new Map<string, number>();
-  #session = 0;
   #nonce = 0;
   #ticket = 0;
   /** Ticket → message that is not ordered yet, and the host that accepted it. */
@@ -103,14 +87,18 @@ export class EpochWorld implements EpochWorldContext {
   >();
   readonly acknowledged = new Set<string>();
   readonly #runs = new Map<EpochNode, number>();
-  readonly #ledger = new EpochLedger(this.failed);
+  readonly #ledger = new EpochLedger(this.fail);
   /** Refounding document → ledger of the second network that it founded. */
   readonly #branches = new Map<Digest, EpochLedger>();
   readonly #lost: RefoundingPosition[] = [];
-  readonly #signing = new SigningChecker((name, detail) => this.failed.push(`${name} ${detail}`));
-  readonly #trace = createHash("sha256");
+  readonly #signing = new SigningChecker(this.fail);
   /** A writer that replays its messages of past epochs. */
   replayer: EpochReplayer | undefined;
+
+  /** The checks that have failed, each with its name first. */
+  get failed(): readonly string[] {
+    return this.#failed;
+  }
 
   /** Number of epochs whose end some host executed. */
   get epochs(): number {
@@ -164,7 +152,7 @@ export class EpochWorld implements EpochWorldContext {
       peers: founders + 2,
       payloadBytes: () => this.#submittedBytes + this.orderedBytes,
       retainedBytesMax: () => 3 * (this.#submittedBytes + this.orderedBytes),
-      fail: (name, detail) => void this.failed.push(`${name} ${detail}`),
+      fail: this.fail,
     });
   }
 
@@ -188,11 +176,6 @@ export class EpochWorld implements EpochWorldContext {
   /** Three administrators. A change needs two of them. */
   get administrators(): readonly Signer[] {
     return [0, 1, 2].map((i) => this.signer(`administrator ${i}`));
-  }
-
-  /** Equal for equal executions. Can be called once, at the end. */
-  trace(): string {
-    return this.#trace.digest("hex").slice(0, 16);
   }
 
   host(name: string): EpochHost {
@@ -263,119 +246,8 @@ export class EpochWorld implements EpochWorldContext {
     });
   }
 
-  // ── links ──
-
-  cut(a: EpochHost, b: EpochHost): void {
-    this.#partitioned.add([a.name, b.name].sort().join(" "));
-    this.#unlink(a, b);
-  }
-
-  heal(): void {
-    this.#partitioned.clear();
-    for (const host of this.writers) this.connect(host);
-  }
-
-  isCut(a: EpochNode, b: EpochNode): boolean {
-    return this.#partitioned.has([a.name, b.name].sort().join(" "));
-  }
-
-  /** Returns a host by its name, if it is up and `from` can reach it. */
-  findReachable(from: EpochNode, name: string): EpochNode | undefined {
-    const host = this.host(name);
-    return host.isUp && !this.isCut(from, host) ? host : undefined;
-  }
-
-  connect(host: EpochNode): void {
-    for (const other of this.writers) {
-      const pair = [host.name, other.name].sort().join(" ");
-      if (other.epoch > host.epoch && !this.isCut(host, other)) host.hint();
-      if (other.epoch < host.epoch && !this.isCut(host, other)) other.hint();
-      const isRedundant = other === host || other.epoch !== host.epoch || this.#links.has(pair);
-      const isOtherNetwork = this.#ledgerOf(host) !== this.#ledgerOf(other);
-      if (isRedundant || isOtherNetwork || this.isCut(host, other)) continue;
-      const session = ++this.#session;
-      this.#links.set(pair, session);
-      this.usage.onLink(host.name);
-      this.usage.onLink(other.name);
-      const author = (node: EpochNode): Author => defined(node.stage?.self, "a writer");
-      host.push({ type: "peer-up", peer: author(other), session });
-      other.push({ type: "peer-up", peer: author(host), session });
-    }
-  }
-
-  /** Breaks the link to a peer that violated the protocol. It is restored after a while, as with real hosts. */
-  ban(host: EpochNode, peer: Author, code?: string): void {
-    const banned = this.writers.find(
-      ({ stage, epoch }) => stage?.self === peer && epoch === host.epoch,
-    );
-    if (code !== undefined && this.#isHonest(host) && this.#isHonest(banned))
-      this.failed.push(`I15 ${host.name} banned the honest writer ${peer}: ${code}`);
-    if (banned !== undefined) this.#unlink(host, banned);
-    this.later(host, 5000, () => this.connect(host));
-  }
-
-  disconnect(host: EpochNode): void {
-    for (const other of this.hosts) this.#unlink(host, other);
-  }
-
-  #unlink(a: EpochNode, b: EpochNode): void {
-    if (!this.#links.delete([a.name, b.name].sort().join(" "))) return;
-    for (const [host, other] of [
-      [a, b],
-      [b, a],
-    ] as const) {
-      const peer = other.stage?.self;
-      this.#flows.get(`${host.name} ${other.name}`)?.close();
-      if (peer !== undefined) host.push({ type: "peer-down", peer });
-    }
-  }
-
-  /** Frames that writers sent to one another. */
-  frames = 0;
-
-  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): Flow | undefined {
-    this.frames++;
-    this.#checkSent(from, frame);
-    const target = this.writers.find(
-      ({ stage, epoch }) => stage?.self === to && epoch === from.epoch,
-    );
-    const source = from.stage?.self;
-    if (target === undefined || source === undefined) return undefined;
-    const pair = [from.name, target.name].sort().join(" ");
-    const session = this.#links.get(pair);
-    const sent = this.host(from.name).outgoing(frame, target);
-    if (session === undefined || sent === undefined) return undefined;
-    const link = `${from.name} ${target.name}`;
-    const flow = this.#flows.get(link) ?? this.lines.open(from.name, target.name);
-    this.#flows.set(link, flow);
-    if (flow.queuedBytes > limits.peerQueueBytesMax) return void this.ban(from, to);
-    const old = this.replayer?.replayAfter(from, frame);
-    const deliver = (): void => {
-      if (this.#links.get(pair) !== session) return;
-      const arrived = this.usage.onFrame(from.name, target.name, sent);
-      target.push({ type: "message", peer: source, frame: arrived });
-      if (old !== undefined) target.push({ type: "message", peer: source, frame: old });
-    };
-    if (this.host(from.name).isHonest)
-      this.linkBytes.set(target, (this.linkBytes.get(target) ?? 0) + sent.length);
-    this.usage.onSent(from.name, target.name, sent);
-    flow.send(sent.length, (inMs, isLast) => {
-      if (isLast) this.scheduler.after(this.#arrivalInMs(link, inMs + this.#delayMs()), deliver);
-    });
-    return flow;
-  }
-
-  #delayMs(): number {
-    return 1 + this.random.below(30);
-  }
-
-  /** Links deliver in order. */
-  #arrivalInMs(link: string, inMs: number): number {
-    const { nowMs } = this.scheduler;
-    const atMs = Math.max(nowMs + inMs, (this.#lastMs.get(link) ?? 0) + 0.001);
-    this.#lastMs.set(link, atMs);
-    this.#trace.update(`${link} ${atMs};`);
-    return atMs - nowMs;
+  startWriter(host: EpochNode): void {
+    this.links.connect(host);
   }
 
   // ── requests ──
@@ -424,6 +296,10 @@ export class EpochWorld implements EpochWorldContext {
     this.#branches.set(document, this.#ledger.branch(position));
   }
 
+  isSameNetwork(a: EpochNode, b: EpochNode): boolean {
+    return this.#ledgerOf(a) === this.#ledgerOf(b);
+  }
+
   #ledgerOf({ stage }: EpochNode): EpochLedger {
     return this.#ledgerIn(stage?.network);
   }
@@ -458,7 +334,12 @@ export class EpochWorld implements EpochWorldContext {
     return node !== undefined && node !== this.replayer?.host && this.host(node.name).isHonest;
   }
 
-  #checkSent(from: EpochNode, frame: Uint8Array): void {
+  checkBan(host: EpochNode, banned: EpochNode, code: string): void {
+    if (this.#isHonest(host) && this.#isHonest(banned))
+      this.fail("I15", `${host.name} banned the honest writer ${banned.name}: ${code}`);
+  }
+
+  checkSent(from: EpochNode, frame: Uint8Array): void {
     const author = from.stage?.self;
     const id = `${from.name} in epoch ${from.epoch}`;
     if (author !== undefined && this.#isHonest(from))
@@ -472,13 +353,13 @@ export class EpochWorld implements EpochWorldContext {
     const { writers = 0 } =
       countSigners(certificate, { network, signatures: this.#signatures }) ?? {};
     if (writers <= network.faults.f)
-      this.failed.push(`I6 ${host.name} keeps a certificate of only ${writers} writers`);
+      this.fail("I6", `${host.name} keeps a certificate of only ${writers} writers`);
   }
 
   accused(host: EpochNode, { culprit, detail }: Pick<Verdict, "culprit" | "detail">): void {
     const accused = this.hosts.find(({ member }) => member.nodeKey === culprit);
     if (this.#isHonest(host) && this.#isHonest(accused))
-      this.failed.push(`I15 ${host.name} accuses an honest host: ${detail}`);
+      this.fail("I15", `${host.name} accuses an honest host: ${detail}`);
   }
 
   /** Whether a host is still in a lost epoch, beyond the refounding position. It will discard everything after that. */
@@ -508,25 +389,21 @@ export class EpochWorld implements EpochWorldContext {
    */
   certified(host: EpochNode, { size, root }: DueRecord, note: string): void {
     if (this.#isVoid(host, (position) => size > position.size)) return;
-    const ledger = this.#ledgerOf(host);
-    ledger.certified(host.name, size, root);
+    this.#ledgerOf(host).certified(host.name, size, root);
     const { network } = host;
     const isCertified = verifyCertified({ network, verifier: this.verifier }, note).ok;
     const hasQuorum = verifyCosigned(note, { network, signatures: this.#signatures }).ok;
-    ledger.require(isCertified && hasQuorum, `${note} is not certified`);
+    if (!isCertified || !hasQuorum) this.fail("I6", `${note} is not certified`);
     const decoded = readNote(note);
     const startSize = network.parent?.at.size ?? 0;
-    ledger.require(
-      decoded.ok && decoded.value.checkpoint.epoch === network.epoch && size >= startSize,
-      `${host.name} accepted a checkpoint of another epoch`,
-    );
+    if (!decoded.ok || decoded.value.checkpoint.epoch !== network.epoch || size < startSize)
+      this.fail("I6", `${host.name} accepted a checkpoint of another epoch`);
   }
 
   /** No epoch has two successors, and too few administrators change nothing. */
   ended(host: EpochNode, next: EpochConfiguration): void {
-    const ledger = this.#ledgerOf(host);
-    ledger.ended(host.name, next);
+    this.#ledgerOf(host).ended(host.name, next);
     const isUnchanged = `${next.administrators}` === `${this.genesis.configuration.administrators}`;
-    ledger.require(isUnchanged, "one administrator of three appointed others");
+    if (!isUnchanged) this.fail("E-successor", "one administrator of three appointed others");
   }
 }

@@ -40,12 +40,6 @@ function ioError(code: string, path: string): Error {
   return Object.assign(new Error(`${code}: ${path}`), { code, syscall: "sim" });
 }
 
-/** I19: nothing is touched outside the data and key directories. */
-function checkPath(path: string): void {
-  if (!/^\/(data|keys)(\/|$)/.test(normalize(path)))
-    throw new Error(`${path} is outside the data and key directories of a host`);
-}
-
 function grow(bytes: Buffer, size: number): Buffer {
   if (size <= bytes.length) return bytes;
   const larger = Buffer.alloc(Math.max(size, 2 * bytes.length, 4096));
@@ -91,6 +85,7 @@ export class SimDisk implements FileSystem {
   onFault: () => void = () => undefined;
   /** Called when a planned crash is due. The process must die at once. */
   onCrash: () => void = () => undefined;
+  onOutside: (path: string) => void = () => undefined;
 
   constructor(syncDelay: () => Promise<void>) {
     this.#syncDelay = syncDelay;
@@ -146,8 +141,15 @@ export class SimDisk implements FileSystem {
 
   // ── file system ──
 
+  /** Throws for a path outside the data and key directories. The host may catch that, so its world is told too. */
+  #checkPath(path: string): void {
+    if (/^\/(data|keys)(\/|$)/.test(normalize(path))) return;
+    this.onOutside(path);
+    throw new Error(`${path} is outside the data and key directories of a host`);
+  }
+
   async open(path: string, flags: number): Promise<OpenFile> {
-    checkPath(path);
+    this.#checkPath(path);
     const generation = this.#generation;
     let content = this.#files.get(path);
     if (content === undefined && (flags & constants.O_CREAT) === 0) throw ioError("ENOENT", path);
@@ -198,12 +200,12 @@ export class SimDisk implements FileSystem {
   }
 
   async mkdir(path: string): Promise<void> {
-    checkPath(path);
+    this.#checkPath(path);
     this.#directories.add(path);
   }
 
   async readdir(path: string): Promise<readonly string[]> {
-    if (path !== "/") checkPath(path);
+    if (path !== "/") this.#checkPath(path);
     if (path !== "/" && !this.#directories.has(path)) throw ioError("ENOENT", path);
     const names = [...this.#files.keys(), ...this.#directories].filter(
       (name) => dirname(name) === path && name !== path,
@@ -212,7 +214,7 @@ export class SimDisk implements FileSystem {
   }
 
   async unlink(path: string): Promise<void> {
-    checkPath(path);
+    this.#checkPath(path);
     if (!this.#files.has(path)) throw ioError("ENOENT", path);
     await this.#runStep(path, this.#generation, () => this.#files.delete(path));
   }

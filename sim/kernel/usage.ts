@@ -2,6 +2,7 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { defined } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
+import type { Fail } from "./checks.ts";
 import type { HttpReply, SimHttp } from "./http.ts";
 import type { Lines } from "./lines.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -33,6 +34,8 @@ export type UsagePeaks = Record<
   number
 >;
 
+export type UsageCheck = `U-${keyof UsagePeaks}`;
+
 /** What the simulator itself knows about a host. */
 interface MeteredHost {
   readonly id: string;
@@ -54,7 +57,7 @@ interface MeteredWorld {
   payloadBytes(): number;
   /** What the algorithm may keep of its inputs, bytes. */
   retainedBytesMax(): number;
-  fail(check: string, detail: string): void;
+  readonly fail: Fail<UsageCheck>;
 }
 
 interface TrackedInput {
@@ -62,6 +65,11 @@ interface TrackedInput {
   readonly bytes: number;
   /** Whether its sender is. */
   readonly isHonest: boolean;
+}
+
+interface HostInputs {
+  readonly host: MeteredHost;
+  readonly inputs: readonly TrackedInput[];
 }
 
 /** The counters of one host. */
@@ -187,17 +195,19 @@ export class Usage {
     }
   }
 
+  /** Returns the large inputs that honest hosts have sent so far, for each honest host that could keep too many. */
+  honestInputs(): readonly HostInputs[] {
+    return [...this.#meters.values()]
+      .map(({ host, inputs }) => ({ host, inputs: inputs.filter(({ isHonest }) => isHonest) }))
+      .filter(({ host, inputs }) => host.isHonest && inputs.length > releasedLateMax);
+  }
+
   /**
-   * Requires that the honest hosts let go of the large inputs that honest ones have sent so far, once `passHorizon` has
-   * made them old. Unlike a bound on bytes, this finds a leak however little a seed sends.
+   * Requires that the hosts have let go of these inputs, which nobody needs any more. Unlike a bound on bytes, this finds a
+   * leak however little a seed sends.
    */
-  async checkReleased(passHorizon: () => Promise<void>): Promise<void> {
-    const old = [...this.#meters.values()]
-      .filter(({ host }) => host.isHonest)
-      .map(({ host, inputs }) => ({ host, inputs: inputs.filter(({ isHonest }) => isHonest) }));
-    if (old.every(({ inputs }) => inputs.length <= releasedLateMax)) return;
-    await passHorizon();
-    collectGarbage();
+  checkReleased(old: readonly HostInputs[]): void {
+    if (old.length > 0) collectGarbage();
     for (const { host, inputs } of old) {
       const kept = inputs.filter(({ memory }) => memory.deref() !== undefined).length;
       const detail = `${host.id} keeps ${kept} of ${inputs.length} old inputs`;

@@ -41,8 +41,8 @@ class RecordingWorld extends EpochWorld {
     this.marks.push({ atMs: this.scheduler.nowMs, lane, text });
   }
 
-  override connect(node: EpochNode): void {
-    super.connect(node);
+  override startWriter(node: EpochNode): void {
+    super.startWriter(node);
     const isKnown = this.memberships.some(
       ({ host, epoch }) => host === node.name && epoch === node.epoch,
     );
@@ -104,7 +104,7 @@ export async function drawEpoch(seed = 3): Promise<string> {
   world.change({ kind: "end-epoch" });
   while (world.newest.epoch < 1) await world.run(20);
   await world.run(900);
-  if (world.failed.length > 0) throw world.failed[0];
+  if (world.failed.length > 0) throw new Error(world.failed[0]);
   return render(world, { fromMs: fromMs - 60, toMs: world.scheduler.nowMs });
 }
 

@@ -84,6 +84,10 @@ export class SimSync {
     http.listen(id, wrapServer?.(server) ?? server);
   }
 
+  get verifier(): Verifier {
+    return this.#process.verifier;
+  }
+
   /** The gate of the open epoch for hops. */
   get hops(): HopGate | undefined {
     return this.#open?.hops;

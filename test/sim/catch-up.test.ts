@@ -16,8 +16,8 @@ for (const consensus of consensusNames)
       await world.run(8000);
     };
     const absence = { host: world.host("h3"), rate: 128, isOwnLine: true, meanwhile };
-    const { failure, missedBytes, receivedBytes } = await runAbsence(world, absence);
-    assert.deepEqual([failure, world.failed], [undefined, []]);
+    const { missedBytes, receivedBytes } = await runAbsence(world, absence);
+    assert.deepEqual(world.failed, []);
     assert.ok(missedBytes > 2_000_000, `it missed ${missedBytes} bytes`);
     assert.ok(receivedBytes <= copiesMax * missedBytes, `it received ${receivedBytes} bytes`);
   });
@@ -41,8 +41,8 @@ for (const [i, tactic] of sourceTactics.entries())
       lies = 0;
     };
     const host = world.host("h3");
-    const { failure } = await runAbsence(world, { host, rate: 64, isOwnLine: true, meanwhile });
-    assert.deepEqual([failure, world.failed], [undefined, []]);
+    await runAbsence(world, { host, rate: 64, isOwnLine: true, meanwhile });
+    assert.deepEqual(world.failed, []);
     assert.ok(host.epoch >= 1 && lies > 0, `epoch ${host.epoch}, ${lies} lies`);
   });
 
@@ -55,7 +55,7 @@ test("a reader gets a batch that takes minutes on its line", async () => {
     await sendBulk(world, 2_000_000, 0);
     await world.run(5000);
   };
-  const { failure } = await runAbsence(world, { host, rate: 4, isOwnLine: true, meanwhile });
-  assert.deepEqual([failure, world.failed], [undefined, []]);
+  await runAbsence(world, { host, rate: 4, isOwnLine: true, meanwhile });
+  assert.deepEqual(world.failed, []);
   assert.ok(world.largestBatchBytes > 480_000, `${world.largestBatchBytes} bytes`);
 });

@@ -322,13 +322,16 @@ describe("costs and effects of an epoch", () => {
     const world = new EpochWorld(82);
     await world.boot();
     await world.run(2000);
-    const before = world.frames;
+    const before = world.links.frames;
     world.change({ kind: "end-epoch" });
     await untilEpoch(world, 1);
     await world.run(3000);
     assert.equal(world.newest.machine?.state.membership.transferred.size, 4);
     const n = world.newest.network.writers.length;
-    assert.ok(world.frames - before <= 20 * n ** 2, `${world.frames - before} messages, n = ${n}`);
+    assert.ok(
+      world.links.frames - before <= 20 * n ** 2,
+      `${world.links.frames - before} messages, n = ${n}`,
+    );
   });
 
   test("all writers make the same snapshot, and a late host starts from it", async () => {
