@@ -74,11 +74,7 @@ test("every section, pitfall and invariant that the code cites exists in the doc
       }
     for (const [, n] of text.matchAll(/"(I\d+)"/g)) {
       cited.invariants++;
-      assert.match(
-        invariants ?? "",
-        new RegExp(`^\\| ([^|]*, )?${n}[ ,|]`, "m"),
-        `${n} in ${path}`,
-      );
+      assert.match(invariants ?? "", new RegExp(`^\\| \`${n}\` `, "m"), `${n} in ${path}`);
     }
   }
   assert.ok(

@@ -1,3 +1,4 @@
+import { setMaxListeners } from "node:events";
 import { type Fault, limits, ok, type Result } from "../../../core/base/index.ts";
 import { bytes, list, read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
@@ -38,6 +39,8 @@ export class HopGate {
   constructor(deps: HopGateDeps) {
     this.#deps = deps;
     this.#newest = deps.newest;
+    // A query has two requests for each writer.
+    setMaxListeners(0, this.#stop.signal);
   }
 
   /** Cancels all requests, and stores no more hops. */
