@@ -1,5 +1,5 @@
-import { fitsOrder, type Verdict } from "../../src/core/accountability/index.ts";
-import type { Author, Digest } from "../../src/core/base/index.ts";
+import type { Verdict } from "../../src/core/accountability/index.ts";
+import { type Author, type Digest, limits } from "../../src/core/base/index.ts";
 import {
   type AcceptedBatch,
   type Certificate,
@@ -18,7 +18,8 @@ import { StorageError } from "../../src/io/ports/index.ts";
 import { type CommitteeCheck, describeError } from "../kernel/checks.ts";
 import { AcceptedRequests } from "./accepted-requests.ts";
 import { contentDigest } from "./messages.ts";
-import { countSigners, lastSignedPosition, verifyCosigned } from "./signed-statements.ts";
+import { lastSignedPosition } from "./signed-statements.ts";
+import { countSigners, isCosigned } from "./signers.ts";
 import { SigningChecker } from "./signing-checker.ts";
 import type {
   HostInfo,
@@ -68,7 +69,9 @@ const convictedWithinMs = 10_000;
 /** Compares everything that honest hosts do with one canonical history (`docs/internals/invariants.md`). */
 export class InvariantChecker implements HostObserver {
   readonly #world: WorldContext;
-  readonly #commits: Digest[] = [];
+  commits = 0;
+  /** Index → the commit that hosts have accepted, or have a certificate for. */
+  readonly #digests = new Map<number, string>();
   readonly #contents = new Map<number, string>();
   readonly #roots = new Map<number, string>();
   readonly #heights: string[] = [];
@@ -108,10 +111,6 @@ export class InvariantChecker implements HostObserver {
     this.failure ??= `${check} at ${this.#world.scheduler.nowMs.toFixed(0)} ms: ${detail}`;
   }
 
-  get commits(): number {
-    return this.#commits.length;
-  }
-
   /** Records `value` under `key` unless the key has one. Returns false if it has a different value. */
   #recordOnce<K>(map: Map<K, string>, key: K, value: string): boolean {
     const known = map.get(key);
@@ -126,12 +125,10 @@ export class InvariantChecker implements HostObserver {
     const latestMs = epochMs + scheduler.nowMs * (1 + clockErrorMax.drift) + clockErrorMax.skewMs;
     if (tsMs > latestMs)
       this.fail("I22", `commit ${index} has time ${tsMs}, later than every honest clock`);
-    const known = this.#commits[index - 1];
-    if (known === undefined) {
-      if (index !== this.#commits.length + 1)
-        return this.fail("I2", `${host.id} accepted commit ${index} after ${this.#commits.length}`);
-      this.#commits.push(digest);
-    } else if (known !== digest)
+    if (index > this.commits + 1)
+      return this.fail("I2", `${host.id} accepted commit ${index} after ${this.commits}`);
+    this.commits = Math.max(this.commits, index);
+    if (!this.#recordOnce(this.#digests, index, digest))
       this.fail("I1", `${host.id} accepted a different commit ${index} than the others`);
   }
 
@@ -160,6 +157,21 @@ export class InvariantChecker implements HostObserver {
       if (ticket !== 0) this.#acknowledge(host, ticket, text);
       index++;
     }
+    this.#checkAppends(host, batch, position.appends);
+  }
+
+  /** I8: the result of a record with a sequence number is the position of its message, also if it is repeated. */
+  #checkAppends(
+    host: HostInfo,
+    batch: AcceptedBatch,
+    results: readonly (Appended | undefined)[],
+  ): void {
+    for (const [i, { bytes }] of [...messagesOfKind(batch, messageKinds.append)].entries()) {
+      const result = results[i];
+      const text = Buffer.from(appendOf(bytes)?.data ?? []).toString();
+      if (result !== undefined && (this.messages[result.first] !== text || result.count !== 1))
+        this.fail("I8", `${host.id} reports ${result.count} from ${result.first} for "${text}"`);
+    }
   }
 
   /** I8: the client that holds a ticket is told the position of its own message. */
@@ -186,8 +198,8 @@ export class InvariantChecker implements HostObserver {
     if (!host.isHonest) return;
     if (!this.#recordOnce(this.#roots, due.size, Buffer.from(due.root).toString("hex")))
       this.fail("I9", `${host.id} certified a different root of size ${due.size}`);
-    const verified = verifyCosigned(note, this.#world);
-    if (!verified.ok) this.fail("I6", `${host.id} certified ${due.size}: ${verified.error.detail}`);
+    if (!isCosigned(note, this.#world))
+      this.fail("I6", `${host.id} certified ${due.size} without a quorum`);
     const incarnation = `${host.id}/${host.incarnation}`;
     const before = this.#certifiedSize.get(incarnation) ?? 0;
     this.#certifiedSize.set(incarnation, due.size);
@@ -208,8 +220,7 @@ export class InvariantChecker implements HostObserver {
         "I6",
         `${host.id} accepted the votes of only ${writers} writers for commit ${index}`,
       );
-    const canonical = this.#commits[index - 1];
-    if (canonical !== undefined && canonical !== digest)
+    if (!this.#recordOnce(this.#digests, index, digest))
       this.fail("I1", `${host.id} has a certificate of a different commit ${index}`);
   }
 
@@ -264,7 +275,8 @@ export class InvariantChecker implements HostObserver {
   found(host: HostInfo, evidence: Verdict): void {
     this.evidence(host, evidence);
     // Evidence that is too large to be ordered convicts only at the host that found it.
-    if (!host.isHonest || evidence.author === undefined || !fitsOrder(evidence.wire)) return;
+    const fits = evidence.wire.length <= limits.evidenceBytesMax;
+    if (!host.isHonest || evidence.author === undefined || !fits) return;
     const { incarnation, id } = host;
     this.#discoveries.push({
       id,
@@ -284,18 +296,18 @@ export class InvariantChecker implements HostObserver {
   /**
    * I16: evidence that a healed host found convicts at all healed hosts, within ten seconds of its discovery or of the
    * healing, whichever is later. Evidence from an earlier incarnation does not count: the host may have forgotten it.
+   * Returns whether no conviction is outstanding.
    */
-  checkConvictions(hosts: readonly HostInfo[], healedMs: number): void {
+  checkConvictions(hosts: readonly HostInfo[], healedMs: number): boolean {
     const { nowMs } = this.#world.scheduler;
     const withinMs = convictedWithinMs + (this.#world.plan.stress?.slackMs ?? 0);
+    let isSettled = true;
     for (const { id, incarnation, author, atMs } of this.#discoveries) {
-      const fromMs = Math.max(atMs, healedMs);
-      const isSameIncarnation = hosts.some(
-        (host) => host.id === id && host.incarnation === incarnation,
-      );
-      if (!isSameIncarnation || nowMs < fromMs + withinMs) continue;
+      if (!hosts.some((host) => host.id === id && host.incarnation === incarnation)) continue;
       for (const host of hosts) {
-        const tookMs = (this.#convictedMs.get(`${host.id} ${author}`) ?? nowMs + 1) - fromMs;
+        const convictedMs = this.#convictedMs.get(`${host.id} ${author}`);
+        const tookMs = (convictedMs ?? nowMs) - Math.max(atMs, healedMs);
+        isSettled &&= convictedMs !== undefined;
         this.slowestProofMs = Math.max(this.slowestProofMs, tookMs);
         if (tookMs > withinMs)
           this.fail(
@@ -304,6 +316,7 @@ export class InvariantChecker implements HostObserver {
           );
       }
     }
+    return isSettled;
   }
 
   /** I15: no honest host bans an honest writer. */
@@ -331,7 +344,7 @@ export class InvariantChecker implements HostObserver {
         "I26",
         `${host.id} knows that ${certified} leaves are certified, and proves ${proven}`,
       );
-    if (host.head !== undefined && !verifyCosigned(host.head.note, this.#world).ok)
+    if (host.head !== undefined && !isCosigned(host.head.note, this.#world))
       this.fail("I26", `${host.id} has a checkpoint that no quorum cosigned`);
     const sent = this.#signing.sentPosition(host.id);
     const known = lastSignedPosition(recovery, host.author);
@@ -359,9 +372,8 @@ export class InvariantChecker implements HostObserver {
     if (host.isHonest) this.#requests.onAccepted(host, segment);
   }
 
-  /** Every request that an honest writer has accepted is ordered, unless that writer has stopped since. */
-  checkOrdered(): void {
-    const { lost } = this.#requests;
-    if (lost !== undefined) this.fail("L", lost);
+  /** Describes a request that an honest writer has accepted and not ordered, unless that writer has stopped since. */
+  get unordered(): string | undefined {
+    return this.#requests.lost;
   }
 }

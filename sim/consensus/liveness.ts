@@ -22,6 +22,7 @@ export class Liveness {
   #second = 0;
   #frames = 0;
   #checkedCount = 0;
+  #isTimed: boolean;
   slowestMs = 0;
   /** Number of ordered requests, and the sum of their waiting times. */
   readonly ordered = { count: 0, sumMs: 0 };
@@ -29,6 +30,7 @@ export class Liveness {
 
   constructor(world: World) {
     this.#world = world;
+    this.#isTimed = world.plan.isByzantineOnly;
     const previous = world.links.onFrame;
     const honest = new Set(world.honestWriters.map(({ id }) => id));
     world.links.onFrame = (event) => {
@@ -44,6 +46,16 @@ export class Liveness {
     sent.frames++;
     sent.bytes += bytes;
     this.#sent.set(id, sent);
+  }
+
+  /** Whether no request is left whose time is bounded. */
+  get isSettled(): boolean {
+    return !this.#isTimed || this.#world.submittedMs.size === 0;
+  }
+
+  /** Ends the bound on time, because honest writers may be shut down from now on. */
+  end(): void {
+    this.#isTimed = false;
   }
 
   /** Called after every event. */
@@ -71,7 +83,7 @@ export class Liveness {
     const { check, plan, submittedMs } = this.#world;
     for (; this.#checkedCount < check.messages.length; this.#checkedCount++)
       this.#onOrdered(check.messages[this.#checkedCount] ?? "", nowMs);
-    if (!plan.isByzantineOnly || nowMs >= plan.stormMs) return;
+    if (!this.#isTimed) return;
     for (const [text, atMs] of submittedMs) {
       const sinceMs = Math.max(atMs, startupMs);
       if (nowMs <= sinceMs + orderedWithinMs + (plan.stress?.transferMs ?? 0)) return;

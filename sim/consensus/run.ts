@@ -1,6 +1,5 @@
 import { createHash } from "node:crypto";
 import { limits, Prng } from "../../src/core/base/index.ts";
-import { dagConfigOf } from "../../src/core/dag/index.ts";
 import type { WriterVitals } from "../../src/core/replica/index.ts";
 import { MaliciousPublisher } from "../adversaries/malicious-publisher.ts";
 import { withLimits } from "../kernel/small-limits.ts";
@@ -59,6 +58,8 @@ const quorumLoss = { settleMs: 3000, forMs: 6000 };
 const commitGapMax = 200;
 /** Time within which a healthy host obtains what is certified, milliseconds. */
 const settleMs = 4000;
+/** How long the end of a seed waits for the last requests, milliseconds. */
+const lastRequestsMs = 30_000;
 
 /**
  * Runs a plan: first the fault phase, with all its faults. Then only a core quorum is healed, which must converge and
@@ -114,8 +115,12 @@ async function runWorld(world: World, watch?: (world: World) => void): Promise<O
   if (isControl) {
     links.heal();
     await scheduler.run(plan.stormMs + 10_000, afterEach);
-  } else if (check.failure === undefined) await heal(world, clients, afterEach);
-  if (!isControl) await checkEnd(world, clients, usage);
+  } else {
+    await runUntil(world, () => liveness.isSettled, afterEach);
+    liveness.end();
+    if (check.failure === undefined) await heal(world, clients, afterEach);
+    await checkEnd(world, clients, usage);
+  }
   trace.update(`${check.commits} ${check.messages.join()}`);
   return {
     plan,
@@ -137,14 +142,33 @@ async function runWorld(world: World, watch?: (world: World) => void): Promise<O
   };
 }
 
+/** Runs until the seed has failed or `isSettled`. The caller's checks must fail it if that takes too long. */
+async function runUntil(
+  { check, scheduler }: World,
+  isSettled: () => boolean,
+  afterEach: () => boolean,
+): Promise<void> {
+  while (check.failure === undefined && !isSettled()) {
+    await scheduler.run(scheduler.nowMs + 100, afterEach);
+    // A network that has halted may have no events.
+    afterEach();
+  }
+}
+
 async function checkEnd(world: World, clients: Clients, usage: Usage | undefined): Promise<void> {
-  const { check } = world;
+  const { check, scheduler } = world;
+  const endMs = scheduler.nowMs + lastRequestsMs;
+  await runUntil(
+    world,
+    () => check.unordered === undefined || scheduler.nowMs > endMs,
+    () => true,
+  );
+  if (check.unordered !== undefined) check.fail("L", check.unordered);
   clients.paths.check();
   if (check.failure !== undefined || usage === undefined) return;
   const old = usage.honestInputs();
   if (old.length > 0) await passHorizon(world, clients);
   usage.checkReleased(old);
-  check.checkOrdered();
   await usage.checkHeap();
 }
 
@@ -251,7 +275,7 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   if (world.check.failure === undefined) checkConvergence(world, hosts, goal);
   const difference = states.end(core[0]?.id ?? "");
   if (difference !== undefined) world.check.fail("I9", difference);
-  world.check.checkConvictions(hosts, healedMs);
+  await runUntil(world, () => world.check.checkConvictions(hosts, healedMs), afterEach);
 }
 
 /**
@@ -259,8 +283,9 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
  * do.
  */
 async function runWithoutQuorum(world: World, clients: Clients, phase: HealedPhase): Promise<void> {
-  const { scheduler, check, network } = world;
-  const minority = phase.core.slice(0, smallestQuorum(network) - 1);
+  const { scheduler, check, plan } = world;
+  const { n, f, c } = plan.rule.budget;
+  const minority = phase.core.slice(0, n - f - c - 1);
   const others = [...world.writers, ...world.twins].filter((writer) => !minority.includes(writer));
   for (const writer of others) shutDown(writer);
   for (const writer of minority) {
@@ -275,16 +300,6 @@ async function runWithoutQuorum(world: World, clients: Clients, phase: HealedPha
   world.sometimes("a writer too few");
   for (const writer of others) writer.isRetired = writer.isHonest && !phase.core.includes(writer);
   for (const writer of others) void writer.boot();
-}
-
-/** Returns the number of writers that are needed to accept anything. */
-function smallestQuorum(network: World["network"]): number {
-  const { n, f } = network.faults;
-  if (network.configuration.consensus.algorithm !== "dag") return n - f;
-  const { rule } = dagConfigOf(network);
-  const { parentQuorum, fastQuorum, certificateQuorum, commitQuorum } = rule;
-  const quorums = [parentQuorum, fastQuorum, certificateQuorum, commitQuorum];
-  return Math.min(...quorums.map((quorum) => quorum ?? n));
 }
 
 function shutDown(writer: SimWriter): void {

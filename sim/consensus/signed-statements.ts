@@ -1,23 +1,8 @@
-import type { Author, Result } from "../../src/core/base/index.ts";
-import type { Certificate } from "../../src/core/consensus/index.ts";
-import { verifyNote } from "../../src/core/crypto/index.ts";
-import {
-  blockFromWire,
-  blockOf,
-  dagConfigOf,
-  readCertificate as readDagCertificate,
-  verifySignedHeader,
-} from "../../src/core/dag/index.ts";
-import {
-  decodePbftMessage,
-  isPbftMessage,
-  pbftConfigOf,
-  readCertificate,
-  verifyCertificate,
-} from "../../src/core/pbft/index.ts";
+import type { Author } from "../../src/core/base/index.ts";
+import { blockFromWire, blockOf } from "../../src/core/dag/index.ts";
+import { decodePbftMessage, isPbftMessage } from "../../src/core/pbft/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { decodeMessage } from "./messages.ts";
-import type { WorldContext } from "./world-context.ts";
 
 /** A signed statement. An honest writer signs only one for each slot. */
 export interface SignedStatement {
@@ -65,48 +50,4 @@ export function lastSignedPosition({ guard, records }: HostRecovery, author: Aut
     return ref?.author === author ? ref.round : 0;
   });
   return Math.max(guard.signedUpTo, ...positions);
-}
-
-/**
- * Returns the commit that a certificate is for and how many writers of this network vouch for it, or `undefined` if it
- * cannot be read.
- */
-export function countSigners(
-  { bytes }: Certificate,
-  { network, signatures }: Pick<WorldContext, "network" | "signatures">,
-): { readonly index: number; readonly digest: string; readonly writers: number } | undefined {
-  const { verifier } = signatures;
-  if (network.configuration.consensus.algorithm !== "dag") {
-    const decoded = readCertificate(bytes);
-    if (!decoded.ok) return undefined;
-    const { index, digest, votes } = decoded.value;
-    const isValid = verifyCertificate(decoded.value, pbftConfigOf(network), verifier).ok;
-    return {
-      index,
-      digest,
-      writers: isValid ? new Set(votes.map(({ author }) => author)).size : 0,
-    };
-  }
-  const decoded = readDagCertificate(bytes);
-  if (!decoded.ok) return undefined;
-  const { index, digest, voters } = decoded.value;
-  const authors = new Set<Author>();
-  for (const voter of voters) {
-    const header = verifySignedHeader(voter, dagConfigOf(network), verifier);
-    if (!header.ok) continue;
-    const { ref, header: voted } = header.value;
-    if (voted.commitVotes.some((vote) => vote.index === index && vote.digest === digest))
-      authors.add(ref.author);
-  }
-  return { index, digest, writers: authors.size };
-}
-
-/** Checks a checkpoint against a quorum that the simulator computes itself: any two must share an honest writer. */
-export function verifyCosigned(
-  note: string,
-  { network, signatures }: Pick<WorldContext, "network" | "signatures">,
-): Result<unknown> {
-  const { origin, epoch, cosigners, faults } = network;
-  const quorum = Math.floor((cosigners.length + faults.f) / 2) + 1;
-  return verifyNote(note, { origin, epoch, cosigners, quorum, verifier: signatures.verifier });
 }

@@ -1,6 +1,6 @@
 import type { Digest } from "../../src/core/base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../../src/core/committee/index.ts";
-import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
+import { type AcceptedBatch, messagesOf, type Segment } from "../../src/core/consensus/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
 import { contentDigest } from "../consensus/messages.ts";
 import type { EpochCheck, Fail } from "../kernel/checks.ts";
@@ -35,7 +35,7 @@ export class EpochLedger {
   executed(name: string, batch: AcceptedBatch): boolean {
     const { index, digest } = batch;
     const content = contentDigest(batch);
-    const texts = textsOf(batch);
+    const texts = textsOf(batch.payloads.flatMap(({ segments }) => segments));
     const known = this.#batches.get(index);
     if (known !== undefined) {
       if (known.digest !== digest)
@@ -101,15 +101,10 @@ export class EpochLedger {
   }
 }
 
-/** Returns the application messages of a batch, in order. */
-function textsOf(batch: AcceptedBatch): string[] {
-  return batch.payloads.flatMap(({ segments }) =>
-    segments
-      .filter(({ kind }) => kind === messageKinds.application)
-      .flatMap((segment) =>
-        [...messagesOf(segment)].map((bytes) =>
-          Buffer.from(bytes.subarray(0, 16)).toString().trimEnd(),
-        ),
-      ),
-  );
+/** Returns the application messages of segments, in order and without their padding. */
+export function textsOf(segments: readonly Segment[]): string[] {
+  return segments
+    .filter(({ kind }) => kind === messageKinds.application)
+    .flatMap((segment) => [...messagesOf(segment)])
+    .map((bytes) => Buffer.from(bytes.subarray(0, 16)).toString().trimEnd());
 }

@@ -32,12 +32,24 @@ const runningHosts = ({ hosts }: EpochWorld): readonly EpochHost[] =>
 /** The end of every seed: the network still orders and changes its epoch, and all honest hosts follow with one state. */
 export async function probeNetwork(world: EpochWorld): Promise<void> {
   await probeOrder(world);
+  await requireStep(world, ["I23", "a joining host does not get ready"], () => !isJoining(world));
   const { epoch } = world.newest;
   world.change({ kind: "end-epoch" });
   await requireStep(world, ["I23", `epoch ${epoch} does not end`], () =>
     runningHosts(world).every((host) => host.epoch > epoch),
   );
   await probeOrder(world);
+}
+
+/** Whether a running honest host is to join, and is not ready yet. */
+function isJoining(world: EpochWorld): boolean {
+  const { planned = [], ready } = world.newest.machine?.state.membership ?? {};
+  const keys = planned.flatMap(({ change }) =>
+    "join" in change ? change.join.member.nodeKey : [],
+  );
+  return runningHosts(world).some(
+    ({ member: { nodeKey } }) => keys.includes(nodeKey) && !ready?.has(nodeKey),
+  );
 }
 
 /** Every honest writer accepts a message. Every honest host executes them, and has a checkpoint of them and the same state. */

@@ -19,7 +19,7 @@ import { type DueRecord, messageKinds, signChange } from "../../src/core/mirror/
 import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/index.ts";
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
-import { countSigners, verifyCosigned } from "../consensus/signed-statements.ts";
+import { countSigners, isCosigned } from "../consensus/signers.ts";
 import { SigningChecker } from "../consensus/signing-checker.ts";
 import type { EpochCheck, Fail } from "../kernel/checks.ts";
 import { createSignatures } from "../kernel/crypto.ts";
@@ -28,7 +28,7 @@ import { Lines } from "../kernel/lines.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { Usage } from "../kernel/usage.ts";
 import { EpochHost } from "./epoch-host.ts";
-import { EpochLedger } from "./epoch-ledger.ts";
+import { EpochLedger, textsOf } from "./epoch-ledger.ts";
 import { EpochLinks } from "./epoch-links.ts";
 import type { EpochReplayer } from "./epoch-replayer.ts";
 import type { EpochNode, EpochWorldContext } from "./epoch-world-context.ts";
@@ -374,10 +374,12 @@ export class EpochWorld implements EpochWorldContext {
       this.orderedBytes += bytes;
       this.largestBatchBytes = Math.max(this.largestBatchBytes, bytes);
     }
-    for (const { tickets } of batch.payloads)
-      for (const ticket of tickets) {
+    for (const { tickets, segments } of batch.payloads)
+      for (const [i, ticket] of tickets.entries()) {
         const pending = this.#pending.get(ticket);
         if (pending?.host !== host) continue;
+        if (!textsOf(segments.slice(i, i + 1)).includes(pending.text))
+          this.fail("I8", `${host.name} acknowledged ${pending.text} for another message`);
         this.#pending.delete(ticket);
         this.acknowledged.add(pending.text);
       }
@@ -392,7 +394,7 @@ export class EpochWorld implements EpochWorldContext {
     this.#ledgerOf(host).certified(host.name, size, root);
     const { network } = host;
     const isCertified = verifyCertified({ network, verifier: this.verifier }, note).ok;
-    const hasQuorum = verifyCosigned(note, { network, signatures: this.#signatures }).ok;
+    const hasQuorum = isCosigned(note, { network, signatures: this.#signatures });
     if (!isCertified || !hasQuorum) this.fail("I6", `${note} is not certified`);
     const decoded = readNote(note);
     const startSize = network.parent?.at.size ?? 0;

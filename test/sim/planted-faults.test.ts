@@ -24,6 +24,27 @@ test("the manual lists exactly the checks of each kind of world", () => {
   assert.deepEqual(listedFor("epochs"), epochChecks.toSorted());
 });
 
+test("checks use the product only to decode, and for constants", () => {
+  const neutral =
+    /^(type .*|(.* as )?(read|decode)\w+|\w+(Of|Bytes|Digest|FromWire)|is\w+Message|limits|messageKinds|sha256|defined|Prng|StorageError)$/;
+  for (const file of [
+    ...["invariant-checker", "signing-checker", "signed-statements", "signers"].map(
+      (name) => `consensus/${name}`,
+    ),
+    ...["consensus/accepted-requests", "consensus/liveness", "consensus/run"],
+    ...["epochs/epoch-ledger", "epochs/epoch-probe", "epochs/epoch-return"],
+    ...["kernel/usage", "kernel/state-comparison", "kernel/linearizable"],
+  ]) {
+    const text = readFileSync(new URL(`../../../sim/${file}.ts`, import.meta.url), "utf8");
+    for (const [, names = ""] of text.matchAll(/^import \{([^}]*)\} from "[./]*\/src\//gm))
+      for (const name of names
+        .split(",")
+        .map((one) => one.trim())
+        .filter(Boolean))
+        assert.match(name, neutral, file);
+  }
+});
+
 for (const [name, run] of Object.entries(seeds).filter(([name]) => name !== "fork bomb"))
   test(`the seed "${name}" passes without a fault`, async () => {
     assert.equal(await run(), undefined);

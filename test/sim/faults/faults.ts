@@ -1,5 +1,5 @@
 // Faults for every check of the simulator. The types require one for each check, in each kind of world that has it.
-import { encodeMessage, decodeMessage } from "../../../sim/consensus/messages.ts";
+import { decodeMessage, encodeMessage } from "../../../sim/consensus/messages.ts";
 import { readSignedStatement, readViewChange } from "../../../sim/consensus/signed-statements.ts";
 import { EpochServices } from "../../../sim/epochs/epoch-services.ts";
 import { EpochHost, SimDisk } from "../../../sim/index.ts";
@@ -44,7 +44,10 @@ const isSubmission = (input: HostInput, kind: keyof typeof messageKinds = "appli
   input.type === "submit" && input.segment.kind === messageKinds[kind];
 
 function merged(all: readonly HostStep[]): HostStep {
-  return { records: all.flatMap(({ records }) => records), effects: all.flatMap(({ effects }) => effects) };
+  return {
+    records: all.flatMap(({ records }) => records),
+    effects: all.flatMap(({ effects }) => effects),
+  };
 }
 
 function batches(machines: Machine, alter: (batch: AcceptedBatch) => AcceptedBatch): Plant {
@@ -139,8 +142,13 @@ function afterRestart(create: (hasRestarted: (machine: object) => boolean) => Pl
   });
 }
 
-const sharedFaults: Faults<Exclude<SharedCheck, "U-retained">> = {
-  I1: [["followers accept another batch", batches(followers, (one) => ({ ...one, digest: otherDigest }))]],
+const sharedFaults: Faults<Exclude<SharedCheck, "I8" | "U-retained">> = {
+  I1: [
+    [
+      "followers accept another batch",
+      batches(followers, (one) => ({ ...one, digest: otherDigest })),
+    ],
+  ],
   I2: [["followers alter the last byte of a payload", batches(followers, withLastBytesFlipped)]],
   I4: [
     [
@@ -152,13 +160,26 @@ const sharedFaults: Faults<Exclude<SharedCheck, "U-retained">> = {
       }),
     ],
   ],
-  I5: [["writers vote in a view that they have left", lateVotes, { committee: "dead primary", epochs: "changes" }]],
+  I5: [
+    [
+      "writers vote in a view that they have left",
+      lateVotes,
+      { committee: "dead primary", epochs: "changes" },
+    ],
+  ],
   I6: [
     [
       "followers keep certificates without votes",
       effects(followers, ["certificate"], (effect) => ({
         ...effect,
         certificate: { ...effect.certificate, bytes: new Uint8Array() },
+      })),
+    ],
+    [
+      "writers keep cosignatures of another time",
+      effects(writers, ["certified"], (effect) => ({
+        ...effect,
+        note: effect.note.replace(/^(— \S+ .{12})./gm, "$1/"),
       })),
     ],
     [
@@ -172,7 +193,10 @@ const sharedFaults: Faults<Exclude<SharedCheck, "U-retained">> = {
   I9: [
     [
       "followers certify another root",
-      effects(followers, ["certified"], (one) => ({ ...one, due: { ...one.due, root: otherRoot } })),
+      effects(followers, ["certified"], (one) => ({
+        ...one,
+        due: { ...one.due, root: otherRoot },
+      })),
     ],
     // Hosts of the DAG are seldom at one commit, and a comparison without a partner finds nothing.
     ...[{}, { committee: "dag", epochs: "dag absence" } as const].map(
@@ -231,7 +255,10 @@ const sharedFaults: Faults<Exclude<SharedCheck, "U-retained">> = {
     ],
   ],
   I23: [
-    ["no checkpoint is ever certified", method(Cosigning.prototype, "onCosignature", () => () => [])],
+    [
+      "no checkpoint is ever certified",
+      method(Cosigning.prototype, "onCosignature", () => () => []),
+    ],
     ["followers never catch up", opening(({ machine }) => "vitals" in machine)],
   ],
   I24: [["writers drop all messages", dropping("application", 1), { committee: "power cut" }]],
@@ -290,7 +317,13 @@ const sharedFaults: Faults<Exclude<SharedCheck, "U-retained">> = {
       { committee: "bulky" },
     ],
   ],
-  "U-repeats": [["followers discard all responses", discarding(followers, () => true), { committee: "bulky with a reader" }]],
+  "U-repeats": [
+    [
+      "followers discard all responses",
+      discarding(followers, () => true),
+      { committee: "bulky with a reader" },
+    ],
+  ],
 };
 
 export const committeeFaults: Faults<CommitteeCheck> = {
@@ -318,6 +351,15 @@ export const committeeFaults: Faults<CommitteeCheck> = {
     ],
   ) as [Fault, Fault],
   I8: [
+    [
+      "hosts report the wrong position for a repeated record",
+      effects(followers, ["executed"], (effect) => ({
+        ...effect,
+        appends: effect.appends.map((one) =>
+          one?.isNew === false ? { ...one, first: one.first + 1 } : one,
+        ),
+      })),
+    ],
     [
       "writers acknowledge a message to the next client",
       batches(writers, (batch) => ({
@@ -376,7 +418,12 @@ export const committeeFaults: Faults<CommitteeCheck> = {
       }),
     ],
   ],
-  I22: [["order time is two minutes ahead", batches(writers, (one) => ({ ...one, tsMs: one.tsMs + 120_000 }))]],
+  I22: [
+    [
+      "order time is two minutes ahead",
+      batches(writers, (one) => ({ ...one, tsMs: one.tsMs + 120_000 })),
+    ],
+  ],
   I24: [
     ...sharedFaults.I24,
     [
@@ -399,17 +446,48 @@ export const committeeFaults: Faults<CommitteeCheck> = {
   ],
   // A message with a sequence number goes to all writers, so one that keeps it suffices.
   L: [
+    ["writers drop every third message", dropping("application", 3), { committee: "power cut" }],
     ["writers drop every third message", dropping("application", 3), { committee: "small" }],
     ["writers drop every third update", dropping("update", 3), { committee: "small" }],
     ["writers drop all numbered messages", dropping("append", 1), { committee: "small" }],
   ],
-  "U-retained": [["writers keep the blocks of two that collude", all(), { committee: "fork bomb" }]],
-  W: [["writers send each frame 2 000 times", effects(writers, ["broadcast"], (one) => Array(2000).fill(one))]],
+  "U-retained": [
+    ["writers keep the blocks of two that collude", all(), { committee: "fork bomb" }],
+  ],
+  W: [
+    [
+      "writers send each frame 2 000 times",
+      effects(writers, ["broadcast"], (one) => Array(2000).fill(one)),
+    ],
+  ],
 };
 
 export const epochFaults: Faults<EpochCheck> = {
   ...sharedFaults,
-  "U-retained": [["writers repeat large frames, and keep all", all(keepingFrames, effects(writers, frames, (one) => (one.frame.length < 2048 ? one : Array(40).fill(one)))), { committee: "bulky" }]],
+  "U-retained": [
+    [
+      "writers repeat large frames, and keep all",
+      all(
+        keepingFrames,
+        effects(writers, frames, (one) => (one.frame.length < 2048 ? one : Array(40).fill(one))),
+      ),
+      { committee: "bulky" },
+    ],
+  ],
+  I8: [
+    [
+      "writers order another message under a client's ticket",
+      inputs(writers, (input) =>
+        input.type === "submit" && isSubmission(input)
+          ? { ...input, segment: segmentOf(input.segment.kind, [Buffer.from(`x${input.ticket}`)]) }
+          : input,
+      ),
+    ],
+  ],
+  I23: [
+    ...sharedFaults.I23,
+    ["writers ignore that a joining host is ready", dropping("ready", 1), { epochs: "changes" }],
+  ],
   "E-successor": [
     [
       "followers enter another epoch",
@@ -420,20 +498,38 @@ export const epochFaults: Faults<EpochCheck> = {
     [
       "an epoch has other administrators",
       events(writers, (event) =>
-        event.type === "epoch-ended" ? { ...event, next: { ...event.next, administrators: [] } } : event,
+        event.type === "epoch-ended"
+          ? { ...event, next: { ...event.next, administrators: [] } }
+          : event,
       ),
     ],
   ],
   "E-old-keys": [
-    ["writers keep their old keys", method(EpochServices.prototype, "eraseOld", () => () => undefined), { epochs: "changes" }],
+    [
+      "writers keep their old keys",
+      method(EpochServices.prototype, "eraseOld", () => () => undefined),
+      { epochs: "changes" },
+    ],
   ],
   "E-contest": [
-    ["a refounded network goes on beside the old one", method(EpochHost.prototype, "contest", (contest) => function (this: EpochHost, refounding) {
-  if (this.network.parent?.at.refounded === undefined) contest.call(this, refounding);
-}), { epochs: "contest" }],
+    [
+      "a refounded network goes on beside the old one",
+      method(
+        EpochHost.prototype,
+        "contest",
+        (contest) =>
+          function (this: EpochHost, refounding) {
+            if (this.network.parent?.at.refounded === undefined) contest.call(this, refounding);
+          },
+      ),
+      { epochs: "contest" },
+    ],
   ],
   "E-return": [
-    ["a host does not catch up after a restart", afterRestart((hasRestarted) => opening(({ machine }) => !hasRestarted(machine)))],
+    [
+      "a host does not catch up after a restart",
+      afterRestart((hasRestarted) => opening(({ machine }) => !hasRestarted(machine))),
+    ],
   ],
   "E-traffic": [
     [
@@ -442,7 +538,7 @@ export const epochFaults: Faults<EpochCheck> = {
         let count = 0;
         return discarding(followers, (machine) => hasRestarted(machine) && count++ % 6 !== 0);
       }),
-{ epochs: "long absence" },
+      { epochs: "long absence" },
     ],
   ],
 };
