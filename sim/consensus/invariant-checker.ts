@@ -346,13 +346,19 @@ export class InvariantChecker implements HostObserver {
       );
     if (host.head !== undefined && !isCosigned(host.head.note, this.#world))
       this.fail("I26", `${host.id} has a checkpoint that no quorum cosigned`);
+    if (recovery.maySign) return this.#checkRemembered(host, recovery);
+    this.#world.sometimes("a host that may not sign after a restart");
+    if (this.#world.hadDiskFault(host)) this.#signing.onGuardLost(host.id);
+  }
+
+  #checkRemembered(host: WriterInfo, recovery: HostRecovery): void {
+    if (this.#world.mayForget(host)) return;
     const sent = this.#signing.sentPosition(host.id);
     const known = lastSignedPosition(recovery, host.author);
-    if (!recovery.maySign) return this.#world.sometimes("a host that may not sign after a restart");
-    if (known < sent && !this.#world.mayForget(host))
+    if (known < sent)
       this.fail("I7", `${host.id} sent round ${sent}; its disk knows of ${known} and would sign`);
     const cosigned = this.#signing.cosignedSize(host.id);
-    if ((recovery.guard.checkpoint?.size ?? 0) < cosigned && !this.#world.mayForget(host))
+    if ((recovery.guard.checkpoint?.size ?? 0) < cosigned)
       this.fail(
         "I7",
         `${host.id} cosigned ${cosigned} leaves; its disk does not know, and would sign`,

@@ -38,6 +38,11 @@ export class SigningChecker {
     return this.#cosignedSize.get(id) ?? 0;
   }
 
+  /** Records that a sender has lost its guard, and knows it. It cosigns again what it executes again. */
+  onGuardLost(id: string): void {
+    this.#cosignedSize.delete(id);
+  }
+
   /** I4: no honest key signs two statements for one slot, even across restarts. I5: nor a vote in a view that it left. */
   sent(sender: Sender, frame: Uint8Array): void {
     // A broadcast passes the same frame for each peer.

@@ -483,6 +483,10 @@ export class EpochHost implements EpochNode {
     }
   }
 
+  get isCurrent(): boolean {
+    return this.#sync?.catchUp.isCurrent === true;
+  }
+
   hint(): void {
     this.#sync?.hint();
   }
@@ -523,6 +527,7 @@ export class EpochHost implements EpochNode {
         fatal: (error) => void (incarnation === this.incarnation && this.#halt(error)),
       }),
     );
+    this.#supervisor.add(this.#services.copier(store));
     const { self } = stage;
     if (writer !== undefined && self !== undefined && world.pushesHops)
       this.#supervisor.add(hopPusher({ network, self, writer, store, ports: sync.ports }));

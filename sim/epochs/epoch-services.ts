@@ -1,4 +1,6 @@
+import type { HostStore } from "../../src/app/host/store/index.ts";
 import { isContestDecided, readContest } from "../../src/app/host/store/index.ts";
+import type { Service } from "../../src/app/shared/async/index.ts";
 import { defined, limits } from "../../src/core/base/index.ts";
 import {
   joinerOf,
@@ -45,6 +47,21 @@ export class EpochServices {
     this.#host.world.later(this.#host, 250, () => this.#poll());
   }
 
+  /** Copies certificates out of the state every second, and when the epoch is left. */
+  copier({ copies }: HostStore): Service {
+    const { world, network } = this.#host;
+    let running = Promise.resolve();
+    const copy = (): Promise<void> =>
+      (running = running.then(() => copies.update(network)).catch(() => undefined));
+    const repeat = (): void => world.later(this.#host, 1000, () => void copy().then(repeatIfOpen));
+    const { incarnation } = this.#host;
+    const repeatIfOpen = (): void => void (incarnation === this.#host.incarnation && repeat());
+    const stop = async (): Promise<void> => {
+      if (this.#host.isUp) await copy().then(() => copies.close());
+    };
+    return { start: repeat, stop };
+  }
+
   /** Submits a message when the epoch's time is up. In an idle network, order time does not advance without one. */
   scheduleTimeUp(): void {
     const { network, world, incarnation } = this.#host;
@@ -66,7 +83,7 @@ export class EpochServices {
     const { follower, member, network, world, name } = this.#host;
     const { planned, ready } = follower?.state.membership ?? { planned: [], ready: new Set() };
     const isAwaited = planned.some(({ change }) => joinerOf(change)?.nodeKey === member.nodeKey);
-    if (ready.has(member.nodeKey) || !isAwaited) return;
+    if (ready.has(member.nodeKey) || !isAwaited || !this.#host.isCurrent) return;
     const wire = encodeReady(network, world.signer(`${name} node`));
     world.submitToAll(messageKinds.ready, wire);
   }

@@ -35,6 +35,7 @@ export interface EpochNode {
   /** Byzantine behaviour: it keeps the keys that it claims to have erased. */
   readonly keepsOldKeys: boolean;
   readonly head: CertifiedHead | undefined;
+  readonly isCurrent: boolean;
   push(input: HostInput): void;
   /** Tells the host that a peer is in another epoch. */
   hint(): void;

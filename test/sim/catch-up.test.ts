@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sourceTactics } from "../../sim/adversaries/lying-source.ts";
 import { makeFaulty } from "../../sim/epochs/epoch-adversary.ts";
+import { requireStep } from "../../sim/epochs/epoch-probe.ts";
 import { copiesMax, runAbsence, sendBulk } from "../../sim/epochs/epoch-return.ts";
 import { consensusNames, EpochWorld } from "../../sim/index.ts";
 
@@ -58,4 +59,28 @@ test("a reader gets a batch that takes minutes on its line", async () => {
   await runAbsence(world, { host, rate: 4, isOwnLine: true, meanwhile });
   assert.deepEqual(world.failed, []);
   assert.ok(world.largestBatchBytes > 480_000, `${world.largestBatchBytes} bytes`);
+});
+
+test("a joining host with an old checkpoint is ready only once it has reached the newest", async () => {
+  const world = new EpochWorld(3, { consensus: "pbft", others: 1 });
+  const joiner = world.host("h4");
+  await world.boot();
+  // A proposal that is never approved makes a checkpoint.
+  world.change({ kind: "end-epoch" }, { signers: 1 });
+  void joiner.boot();
+  await world.run(5000);
+  assert.ok(joiner.head);
+  joiner.crash("kill");
+  world.change({ kind: "add", join: world.joinRequestFor(joiner) });
+  await sendBulk(world, 2_000_000);
+  world.change({ kind: "end-epoch" }, { signers: 1 });
+  await world.run(2000);
+  const { size } = world.newest.head?.due ?? assert.fail();
+  world.lines.setRates(joiner.name, { down: 64 });
+  void joiner.boot();
+  await requireStep(world, ["I23", "it is not ready"], () =>
+    Boolean(world.newest.machine?.state.membership.ready.has(joiner.member.nodeKey)),
+  );
+  assert.deepEqual(world.failed, []);
+  assert.ok((joiner.head?.due.size ?? 0) >= size, `${joiner.head?.due.size} of ${size} leaves`);
 });

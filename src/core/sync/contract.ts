@@ -63,7 +63,12 @@ export type SyncItem =
   | { readonly kind: "hops" }
   | { readonly kind: "batches"; readonly bytesMax: number }
   | { readonly kind: "offer" }
-  | { readonly kind: "list"; readonly snapshot: OfferedSnapshot }
+  /** The host first removes the pieces of all fetched snapshots except `retained` and the newest. */
+  | {
+      readonly kind: "list";
+      readonly snapshot: OfferedSnapshot;
+      readonly retained: readonly OfferedSnapshot[];
+    }
   | { readonly kind: "pieces"; readonly pieces: readonly SnapshotRef[] }
   /** Needs no source: all pieces are stored. */
   | { readonly kind: "install"; readonly snapshot: OfferedSnapshot }

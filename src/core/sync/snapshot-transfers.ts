@@ -1,6 +1,6 @@
 import type { Digest } from "../base/index.ts";
 import type { SnapshotRef } from "../committee/index.ts";
-import type { OfferedSnapshot, TransferProgress } from "./contract.ts";
+import type { OfferedSnapshot, Outcome, SyncRequest, TransferProgress } from "./contract.ts";
 import type { Pace } from "./pace.ts";
 
 interface Transfer {
@@ -15,7 +15,9 @@ interface Transfer {
  * source offers, so no source can commit the host to one that the others do not have.
  */
 export class SnapshotTransfers {
-  /** Bound: the snapshots of the open visits, and the newest one; see {@link retain}. */
+  /** Source → the snapshot that it offered last, the latest offer last. Bound: the known sources, and one stranger. */
+  readonly #offers = new Map<string, OfferedSnapshot>();
+  /** Bound: the snapshots of those offers, and the newest one; see {@link retain}. */
   readonly #transfers = new Map<Digest, Transfer>();
   /** Piece → the request that asked for it last. Bound: the pieces of the open requests. */
   readonly #open = new Map<Digest, { readonly id: number; readonly sinceMs: number }>();
@@ -35,21 +37,54 @@ export class SnapshotTransfers {
     return this.#transfers.get(digest)?.missing.size;
   }
 
-  begin(snapshot: OfferedSnapshot, missing: readonly SnapshotRef[], total: number): void {
+  /** The snapshots whose pieces must stay on the disk. */
+  get retained(): readonly OfferedSnapshot[] {
+    const fetched = [...this.#transfers.values()].map(({ snapshot }) => snapshot);
+    return [
+      ...new Map([...fetched, ...this.#offers.values()].map((one) => [one.digest, one])).values(),
+    ];
+  }
+
+  /** Takes the outcome of any request of a visit. */
+  onOutcome({ source, item }: SyncRequest, outcome: Outcome): void {
+    if (outcome.kind === "offer") {
+      this.#offers.delete(source);
+      this.#offers.set(source, outcome.snapshot);
+    } else if (item.kind === "list" && outcome.kind === "list") this.#begin(item.snapshot, outcome);
+    // If a piece has been lost meanwhile, the next visit reads the list again.
+    else if (item.kind === "install") this.#transfers.delete(item.snapshot.digest);
+    else if ((item.kind === "list" || item.kind === "pieces") && outcome.kind === "discarded") {
+      // The disk may be full. The next request for a list frees all that the newest snapshot does not need.
+      this.#offers.clear();
+      this.#transfers.clear();
+    }
+  }
+
+  #begin(snapshot: OfferedSnapshot, { missing, total }: Extract<Outcome, { kind: "list" }>): void {
     if (this.#transfers.has(snapshot.digest)) return;
     const byDigest = new Map(missing.map((piece) => [piece.digest, piece]));
     this.#transfers.set(snapshot.digest, { snapshot, total, missing: byDigest });
   }
 
-  forget({ digest }: SnapshotRef): void {
-    this.#transfers.delete(digest);
+  /** A host that opens an epoch keeps only the pieces of the newest snapshot. */
+  onEnter(): void {
+    this.#offers.clear();
   }
 
-  /** Forgets the snapshots that execution has reached, and older ones than the newest that no visit is working on. */
-  retain(executed: number, isInUse: (digest: Digest) => boolean): void {
+  /**
+   * Forgets the snapshots that execution has reached. Of the others, it keeps the newest, the last that each known source
+   * has offered, and the last that any stranger has. So a faulty source occupies the space of one.
+   */
+  retain(executed: number, isStranger: (source: string) => boolean): void {
+    for (const source of [...this.#offers.keys()].filter(isStranger).slice(0, -1))
+      this.#offers.delete(source);
     const newest = this.#newest;
+    const offered = [...this.#offers.values()].map(({ digest }) => digest);
     for (const [digest, transfer] of this.#transfers)
-      if (transfer.snapshot.commit <= executed || (transfer !== newest && !isInUse(digest)))
+      if (
+        transfer.snapshot.commit <= executed ||
+        (transfer !== newest && !offered.includes(digest))
+      )
         this.#transfers.delete(digest);
   }
 

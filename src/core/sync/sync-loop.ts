@@ -16,7 +16,7 @@ import { type Pace, Pacer } from "./pace.ts";
 import { Rotation } from "./rotation.ts";
 import { SnapshotTransfers } from "./snapshot-transfers.ts";
 import { eagerPauseMs, type Standing, StandingTracker } from "./standing.ts";
-import { hasDelivered, hasProgress, nextItem, offerOf, type Visit } from "./visit.ts";
+import { hasDelivered, hasProgress, nextItem, type Visit } from "./visit.ts";
 
 /** `strangers` are former writers and neighbours: nothing limits how many of them are faulty. */
 const sourceClasses = ["configured", "committee", "strangers"] as const;
@@ -64,6 +64,7 @@ export class SyncLoop {
   #wantedHistory = false;
   #isHistoryGone = false;
   #isStranded = false;
+  #isCurrent = false;
   #nextId = 1;
   /** Bound: the effects of one input. */
   #effects: SyncEffect[] = [];
@@ -89,6 +90,11 @@ export class SyncLoop {
     return this.#isStranded;
   }
 
+  /** Whether a quorum has lately confirmed the host's state as the newest, and the host knows of nothing that it lacks. */
+  get isCurrent(): boolean {
+    return this.#isCurrent;
+  }
+
   /** Handles one input. `nowMs` is the time by a monotonic clock. */
   step(input: SyncInput, view: SyncView, nowMs: number): readonly SyncEffect[] {
     const now = { ...view, nowMs };
@@ -105,6 +111,7 @@ export class SyncLoop {
     if (!view.position.isHalted) wakeTimes.push(this.#startVisit(now), this.#startPolls(now));
     this.#judgeHistory(now);
     this.#isStranded = this.#standing.isStranded(nowMs);
+    this.#isCurrent = this.#standingOf(now) === "current";
     // What is wanted also changes without an input: leases age, and execution goes on.
     this.#effects.push({ type: "wake", atMs: Math.min(nowMs + eagerPauseMs, ...wakeTimes) });
     return this.#effects;
@@ -139,13 +146,18 @@ export class SyncLoop {
       if ("broadcast" in request.owner && request.arrivingMs === undefined)
         this.#cancel(request, now);
     this.#hints.onAdvanced(now.nowMs);
+    this.#transfers.onEnter();
     if (!this.#isQuiet(now)) return this.#hurryAll(now);
     for (const rotation of Object.values(this.#rotations)) rotation.pause(now.nowMs);
   }
 
-  #updateWants({ position }: Now): void {
-    const inUse = this.#visits.map((visit) => offerOf(visit)?.digest);
-    this.#transfers.retain(position.executed, (digest) => inUse.includes(digest));
+  #retainTransfers({ position, sources }: Now): void {
+    this.#transfers.retain(position.executed, (one) => classOf(one, sources) === "strangers");
+  }
+
+  #updateWants(now: Now): void {
+    const { position } = now;
+    this.#retainTransfers(now);
     if (position.wantsHistory && !this.#wantedHistory) {
       this.#history.clear();
       for (const rotation of Object.values(this.#rotations)) rotation.hurry(Infinity);
@@ -341,10 +353,8 @@ export class SyncLoop {
     this.#transfers.release(id);
     this.#measure(request, outcome, now);
     if ("broadcast" in owner) return this.#onPollOutcome(request, outcome, now);
-    if (item.kind === "list" && outcome.kind === "list")
-      this.#transfers.begin(item.snapshot, outcome.missing, outcome.total);
-    // If a piece has been lost meanwhile, the next visit reads the list again.
-    if (item.kind === "install") this.#transfers.forget(item.snapshot);
+    this.#transfers.onOutcome(request, outcome);
+    this.#retainTransfers(now);
     owner.visit.outcomes.set(item.kind, outcome);
     this.#advance(owner.visit, now);
   }

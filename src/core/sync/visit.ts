@@ -53,7 +53,7 @@ export function hasDelivered({ outcomes }: Visit): boolean {
 }
 
 /** The verified snapshot that the source of a visit offers. */
-export function offerOf({ outcomes }: Visit): OfferedSnapshot | undefined {
+function offerOf({ outcomes }: Visit): OfferedSnapshot | undefined {
   const outcome = outcomes.get("offer");
   return outcome?.kind === "offer" ? outcome.snapshot : undefined;
 }
@@ -125,7 +125,10 @@ function snapshotItem(
   const snapshot = offerOf(visit);
   if (snapshot === undefined || !wantsSnapshotAt(snapshot.commit, visit, context)) return undefined;
   const missing = context.transfers.missingCount(snapshot);
-  if (kind === "list") return missing === undefined ? { kind, snapshot } : undefined;
+  if (kind === "list")
+    return missing === undefined
+      ? { kind, snapshot, retained: context.transfers.retained }
+      : undefined;
   if (kind === "install")
     return missing === 0 && !context.isInstalling ? { kind, snapshot } : undefined;
   const pieces = context.transfers.assign(snapshot, { ...context, pace: context.paceOf(kind) });

@@ -403,6 +403,11 @@ export class StorageError extends CodedError {
   override readonly name = "StorageError";
 }
 
+/** Whether an error reports a damaged or missing part of a record log. */
+export function isLogCorruption(error: unknown): error is StorageError {
+  return error instanceof StorageError && error.code === "STORAGE_LOG_CORRUPT";
+}
+
 /** Content does not fit on the disk. Nothing is damaged, and the host goes on. */
 export class DiskFullError extends StorageError {
   constructor(message: string, options?: { cause?: unknown }) {

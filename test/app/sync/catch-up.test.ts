@@ -1,9 +1,10 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { Scheduler } from "../../../sim/index.ts";
+import { Scheduler, SimDisk } from "../../../sim/index.ts";
 import { unfinishedTransfer } from "../../../src/app/host/store/index.ts";
 import { CatchUp, type Contact, type SyncPorts } from "../../../src/app/host/sync/index.ts";
+import { SnapshotGate } from "../../../src/app/host/sync/snapshot-gate.ts";
 import {
   commitsEndpoint,
   snapshotOfferEndpoint,
@@ -13,6 +14,7 @@ import { ServerError } from "../../../src/app/shared/http/index.ts";
 import { ok } from "../../../src/core/base/index.ts";
 import { noProgress } from "../../../src/core/broadcast/index.ts";
 import type { SnapshotRef } from "../../../src/core/committee/index.ts";
+import { encodeSnapshotList, snapshotRef } from "../../../src/core/mirror/index.ts";
 import { StorageError } from "../../../src/io/ports/index.ts";
 import { emptyStore, secondEpoch, silentLog } from "../../support/sync/second-epoch.ts";
 
@@ -24,7 +26,8 @@ type Serve = (endpoint: unknown, params: SnapshotRef & { after?: number }) => Pr
  */
 async function hostOf(t: TestContext, lacks: "snapshot" | "history") {
   const { genesis, newest, verifier, source, offer, batchesAfter } = await secondEpoch();
-  const store = await emptyStore(lacks === "history" ? 0 : undefined);
+  const disk = new SimDisk(async () => undefined);
+  const store = await emptyStore(lacks === "history" ? 0 : undefined, disk);
   const honest: Serve = async (endpoint, params) => {
     if (endpoint === snapshotOfferEndpoint) return offer;
     if (endpoint === snapshotPieceEndpoint) return source.snapshots.read(params);
@@ -63,7 +66,7 @@ async function hostOf(t: TestContext, lacks: "snapshot" | "history") {
     await scheduler.run(scheduler.nowMs + ms, () => true);
     assert.deepEqual(fatal.mock.calls, []);
   };
-  return { store, servers, honest, blamed, error, advanceEpoch, run };
+  return { disk, store, servers, honest, blamed, error, advanceEpoch, run };
 }
 
 const diskFull = () => Promise.reject(new StorageError("STORAGE_WRITE_FAILED", "the disk is full"));
@@ -114,4 +117,91 @@ test("old batches that every source has dropped hold up no joiner, and are fetch
   servers.b = honest;
   await run(60_000);
   assert.equal(store.past.until, undefined);
+});
+
+/** A snapshot of eight pieces. Its offer is not encoded, so the gate must be told to believe it. */
+function snapshotOf(epoch: number) {
+  const contents = Array.from({ length: 8 }, (_, i) => Buffer.alloc(200_000, `${epoch} ${i}`));
+  const pieces = contents.map((bytes) => snapshotRef(bytes));
+  const list = encodeSnapshotList({ epoch, protocol: 1, pieces });
+  const files = new Map([list, ...contents].map((bytes) => [snapshotRef(bytes).digest, bytes]));
+  return { files, pieces, offer: { ...snapshotRef(list), epoch, commit: 1000 * epoch } };
+}
+
+/** Serves one snapshot after the other, each without its last piece. */
+function offeringInTurn(snapshots: ReturnType<typeof snapshotOf>[]): Serve {
+  let turn = 0;
+  return async (endpoint, { digest }) => {
+    const { offer, files, pieces } = snapshots[turn % snapshots.length] ?? assert.fail();
+    if (endpoint === snapshotOfferEndpoint) return offer;
+    if (endpoint !== snapshotPieceEndpoint) return [];
+    if (digest !== pieces.at(-1)?.digest) return files.get(digest) ?? assert.fail();
+    turn++;
+    throw new ServerError("a", 404, "NOT_FOUND", "no such piece");
+  };
+}
+
+function believeOffers(t: TestContext): void {
+  t.mock.method(SnapshotGate.prototype, "takeOffer", (snapshot: never) =>
+    ok({ kind: "offer", snapshot }),
+  );
+}
+
+test("a source that offers many snapshots occupies the space of the newest and one more", async (t) => {
+  believeOffers(t);
+  const { disk, store, servers, run } = await hostOf(t, "snapshot");
+  const snapshots = [1, 2, 3, 4, 5, 6].map(snapshotOf);
+  servers.a = offeringInTurn(snapshots);
+  servers.b = () => Promise.reject(new Error("not reachable"));
+  const put = t.mock.method(store.snapshots, "put");
+  for (let i = 0; i < 60; i++) {
+    await run(1000);
+    assert.ok((await disk.readdir("/data/snapshots").catch(() => [])).length <= 2 * 8);
+  }
+  assert.ok(put.mock.callCount() > 8 * snapshots.length, `${put.mock.callCount()} files`);
+});
+
+for (const [filesMax, fetched] of [
+  [100, 9],
+  [12, undefined],
+] as const)
+  test(`with space for ${filesMax} pieces, a host gets a snapshot beside a source that offers others`, async (t) => {
+    believeOffers(t);
+    const { disk, store, servers, run } = await hostOf(t, "snapshot");
+    // With enough space, not even a newer snapshot displaces the pieces of the honest source.
+    const honest = snapshotOf(fetched === undefined ? 9 : 2);
+    let count = 0;
+    servers.a = offeringInTurn([1, 3, 4, 5].map(snapshotOf));
+    servers.b = async (endpoint, { digest }) => {
+      if (endpoint !== snapshotPieceEndpoint)
+        return endpoint === snapshotOfferEndpoint ? honest.offer : [];
+      count++;
+      return honest.files.get(digest);
+    };
+    const put = store.snapshots.put.bind(store.snapshots);
+    t.mock.method(store.snapshots, "put", async (...args: Parameters<typeof put>) => {
+      const names = await disk.readdir("/data/snapshots").catch(() => []);
+      return names.length < filesMax ? put(...args) : diskFull();
+    });
+    await run(600_000);
+    assert.equal(unfinishedTransfer(store.state)?.epoch, honest.offer.epoch);
+    if (fetched !== undefined) assert.equal(count, fetched);
+  });
+
+test("a stored piece that cannot be read is fetched again", async (t) => {
+  const { store, run } = await hostOf(t, "snapshot");
+  const written = new Set<string>();
+  const { read, put } = {
+    read: store.snapshots.read.bind(store.snapshots),
+    put: store.snapshots.put.bind(store.snapshots),
+  };
+  t.mock.method(store.snapshots, "read", (ref: SnapshotRef) =>
+    written.has(ref.digest) ? read(ref) : Promise.reject(new Error("EIO")),
+  );
+  t.mock.method(store.snapshots, "put", (ref: SnapshotRef, bytes: Uint8Array) => {
+    written.add(ref.digest);
+    return put(ref, bytes);
+  });
+  await run(10_000);
+  assert.equal(unfinishedTransfer(store.state)?.epoch, 1);
 });

@@ -1,11 +1,14 @@
 // Tier: quick
 import assert from "node:assert/strict";
+import { constants } from "node:fs";
 import { test } from "node:test";
 import { SimDisk } from "../../../sim/kernel/disk.ts";
 import { epochSpans } from "../../../src/app/host/store/epochs/epoch-end.ts";
+import { reopenHostStore } from "../../../src/app/host/store/index.ts";
 import { followedEpoch } from "../../../src/app/host/sync/follow-response.ts";
 import { HistoryGate } from "../../../src/app/host/sync/history-gate.ts";
 import { defined } from "../../../src/core/base/index.ts";
+import { decode, encode, type Value } from "../../../src/core/codec/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sync/second-epoch.ts";
 
@@ -41,6 +44,41 @@ test("old batches are stored again after a failed write or sync", async () => {
     assert.equal(await take(await batchesAfter(1)), "new");
     for (const index of [1, end]) assert.equal((await store.batches.batch(index))?.index, index);
   }
+});
+
+test("a damaged last batch is fetched again, and the others are kept", async () => {
+  const { disk, store, end, position, take, batchesAfter } = await gateOf();
+  for (const after of [0, 1]) await take(await batchesAfter(after, 1));
+  const file = await disk.open("/data/history/00000000.log", constants.O_RDWR);
+  await file.write(Buffer.from("damage"), 0, 6, (await file.stat()).size - 6);
+  assert.deepEqual([await take(await batchesAfter(2)), position().after], ["discarded", 1]);
+  assert.equal(await take(await batchesAfter(1)), "new");
+  for (const index of [1, 2, end]) assert.equal((await store.batches.batch(index))?.index, index);
+});
+
+test("a log that cannot be opened is kept until the operator removes it, and then fetched again", async () => {
+  const { newest, verifier } = await secondEpoch();
+  const { disk, store: first, end, take, batchesAfter } = await gateOf();
+  for (const after of [0, 1]) await take(await batchesAfter(after, 1));
+  const { store } = await reopenHostStore(first, () => "guard");
+  store.batches.setEpochSpans(epochSpans(newest));
+  const gate = new HistoryGate({ store, network: newest, newest, verifier });
+  const takeNext = async (): Promise<string> => {
+    const asked = defined(gate.position(), "a batch is missing");
+    return kindOf(await gate.take(await batchesAfter(asked.after), asked));
+  };
+  await (await disk.open("/data/history/00000000.log", constants.O_RDWR)).truncate(10);
+  await assert.rejects(takeNext(), /remove \/data\/history/);
+  disk.remove("/data/history");
+  assert.deepEqual([await takeNext(), store.past.until, await takeNext()], ["discarded", 0, "new"]);
+  for (const index of [1, 2, end]) assert.equal((await store.batches.batch(index))?.index, index);
+});
+
+test("padding in a response does not count as progress", async () => {
+  const { gate, position, batchesAfter } = await gateOf();
+  const [range] = (decode(await batchesAfter(0, 1)) as { value: Value }).value as [Value];
+  const taken = await gate.take(encode([range, "x".repeat(60_000)]), position());
+  assert.ok(taken.ok && taken.value.kind === "new" && taken.value.bytes < 10_000);
 });
 
 test("altered or truncated old batches, and those that leave a gap, are the source's fault", async () => {

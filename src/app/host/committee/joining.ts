@@ -6,7 +6,7 @@ import type { LoadedKey } from "../../../io/files/index.ts";
 import { call, reportReadyEndpoint } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
 import type { Role } from "../loop/index.ts";
-import type { Heads } from "../sync/index.ts";
+import type { CatchUp } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { loadRoleKeys } from "./epoch-keys.ts";
 
@@ -17,7 +17,7 @@ interface JoiningDeps {
   readonly network: Network;
   readonly nodeKey: LoadedKey;
   readonly role: Role;
-  readonly heads: Heads;
+  readonly catchUp: Pick<CatchUp, "isCurrent">;
   /** Whether this host has all content of the heights that it retains. */
   readonly content: { readonly isComplete: boolean };
   readonly keysDirectory: string;
@@ -30,6 +30,7 @@ interface JoiningDeps {
 export class Joining implements Service {
   readonly #deps: JoiningDeps;
   #lastReason: string | undefined;
+  #hasWaited = false;
 
   constructor(deps: JoiningDeps) {
     this.#deps = deps;
@@ -48,12 +49,6 @@ export class Joining implements Service {
     return planned.map(({ change }) => joinerOf(change)).find((member) => member?.nodeKey === key);
   }
 
-  /** Whether this host has a certified checkpoint, and all content of the heights that it keeps. */
-  get #isCaughtUp(): boolean {
-    const { heads, content } = this.#deps;
-    return heads.newest !== undefined && content.isComplete;
-  }
-
   /** Returns why this host would fail to start as a writer. */
   async #obstacle(member: Member): Promise<string | undefined> {
     if (!(await this.#deps.canListen())) return "the address of [net] listen is wrong or in use";
@@ -65,8 +60,14 @@ export class Joining implements Service {
 
   async #poll(signal: AbortSignal): Promise<void> {
     const member = this.#awaited;
-    if (member === undefined || !this.#isCaughtUp) return;
-    const { network, nodeKey, log } = this.#deps;
+    const { network, nodeKey, log, catchUp, content } = this.#deps;
+    if (member === undefined || !content.isComplete) return;
+    if (!catchUp.isCurrent) {
+      if (!this.#hasWaited)
+        log.info({}, "this host joins once it has a checkpoint that is recent by its clock");
+      this.#hasWaited = true;
+      return;
+    }
     const reason = await this.#obstacle(member);
     if (reason !== undefined) {
       if (reason !== this.#lastReason) log.error({ reason }, "this host cannot join");

@@ -64,7 +64,8 @@ export class CatchUp {
   readonly #storeWork = new Set<Promise<unknown>>();
   readonly #warnedMs = new BoundedMap<string, number>(warnings.sourcesMax, "oldest");
   #cancelWake: (() => void) | undefined;
-  #storeFailedMs = Number.NEGATIVE_INFINITY;
+  /** When the disk last refused each download. */
+  readonly #storeFailedMs = { offer: Number.NEGATIVE_INFINITY, history: Number.NEGATIVE_INFINITY };
   #isStepping = false;
   #isStopped = false;
 
@@ -81,6 +82,11 @@ export class CatchUp {
   /** Whether the host has been behind or stale for so long that it also asks convicted sources. */
   get isStranded(): boolean {
     return this.#loop.isStranded;
+  }
+
+  /** Whether a quorum has lately confirmed the host's state as the newest, and it has no later checkpoint yet to reach. */
+  get isCurrent(): boolean {
+    return this.#loop.isCurrent && this.#current?.epoch.role.commits.awaitsCheckpoint === false;
   }
 
   /** Continues in an epoch whose role has started. */
@@ -176,9 +182,10 @@ export class CatchUp {
 
   /** A disk that has just refused a download would refuse the next one too. */
   async #fetch(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
-    const isDiskFailing = this.#deps.ports.clock.elapsedMs() < this.#storeFailedMs + storeRetryMs;
-    const isOptional = item.kind === "offer" || item.kind === "history";
-    return isDiskFailing && isOptional ? ok({ kind: "discarded" }) : performRequest(item, context);
+    const isDiskFailing =
+      (item.kind === "offer" || item.kind === "history") &&
+      this.#deps.ports.clock.elapsedMs() < this.#storeFailedMs[item.kind] + storeRetryMs;
+    return isDiskFailing ? ok({ kind: "discarded" }) : performRequest(item, context);
   }
 
   #contextOf(
@@ -256,12 +263,7 @@ export class CatchUp {
 
   #onFailure({ source, item }: SyncRequest, failure: unknown): Outcome {
     const { log } = this.#deps;
-    if (failure instanceof StoreFailure) {
-      this.#storeFailedMs = this.#deps.ports.clock.elapsedMs();
-      const what = item.kind === "history" ? "old batches" : "the snapshot";
-      if (this.#mayWarn(what)) log.error({ reason: String(failure.cause) }, `cannot store ${what}`);
-      return { kind: "discarded" };
-    }
+    if (failure instanceof StoreFailure) return this.#onStoreFailure(item, failure);
     if (!(failure instanceof RequestFailure)) throw failure;
     const error = failure.cause;
     log.debug({ source, item: item.kind, reason: String(error) }, "follow: the request has failed");
@@ -270,6 +272,15 @@ export class CatchUp {
     if (code === undefined || (isAboutCommits && code !== "NO_PLACE"))
       this.#report(source, { kind: "failed", error });
     return code === undefined ? { kind: "silent" } : { kind: "refused", code };
+  }
+
+  #onStoreFailure(item: SyncItem, { cause }: StoreFailure): Outcome {
+    const { ports, log } = this.#deps;
+    const isHistory = item.kind === "history";
+    this.#storeFailedMs[isHistory ? "history" : "offer"] = ports.clock.elapsedMs();
+    const what = isHistory ? "old batches" : "the snapshot";
+    if (this.#mayWarn(what)) log.error({ reason: String(cause) }, `cannot store ${what}`);
+    return { kind: "discarded" };
   }
 
   #report(source: string, contact: Contact): void {

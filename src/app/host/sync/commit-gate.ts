@@ -75,6 +75,12 @@ export class CommitGate {
     return machine.vitals.quorumCommit > machine.lastCommit + liveLagMax;
   }
 
+  /** Whether the host has a certified checkpoint that its execution has not reached. */
+  get awaitsCheckpoint(): boolean {
+    const { machine } = this.#deps;
+    return machine instanceof FollowerHost && machine.waiting !== undefined;
+  }
+
   get position(): CommitsPosition {
     const { network, newest } = this.#deps;
     const { commit: after, size, leaseS: lease } = this.progress;

@@ -1,8 +1,9 @@
-import { ok, type Result } from "../../../core/base/index.ts";
+import { type Digest, ok, type Result } from "../../../core/base/index.ts";
 import { read } from "../../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { Outcome } from "../../../core/sync/index.ts";
+import { isLogCorruption } from "../../../io/ports/index.ts";
 import type { FollowedEpoch } from "../../shared/api/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { followedEpoch, followResponseShape } from "./follow-response.ts";
@@ -49,7 +50,10 @@ export class HistoryGate {
 
   /** Takes the response to a request from the position `asked`. A fault blames the source. Rejects with STORAGE_*. */
   take(wire: Uint8Array, asked: HistoryPosition): Promise<Result<Outcome>> {
-    const taken = this.#storing.then(() => this.#take(wire, asked));
+    const taken = this.#storing.then(
+      async (): Promise<Result<Outcome>> =>
+        (await this.#store.past.prepare()) ? this.#take(wire, asked) : ok({ kind: "discarded" }),
+    );
     this.#storing = taken.catch(() => undefined);
     return taken;
   }
@@ -62,8 +66,10 @@ export class HistoryGate {
     const { consensus } = network;
     const response = read(wire, followResponseShape(consensus), "response");
     if (!response.ok) return response;
-    const last = after === startOf(network) ? undefined : await this.#store.batches.batch(after);
-    const point = { index: after, digest: last?.digest ?? consensus.genesisDigest };
+    const digest =
+      after === startOf(network) ? consensus.genesisDigest : await this.#digestOf(after);
+    if (digest === undefined) return ok({ kind: "discarded" });
+    const point = { index: after, digest };
     const end = this.#epochs.find(({ parent }) => parent?.network === network)?.parent?.at.commit;
     const verified = consensus.verifyRange(response.value.range, point, {
       verifier: this.#verifier,
@@ -79,6 +85,16 @@ export class HistoryGate {
     const records = verified.value.batches.flatMap((batch) => batch.records);
     const newBytes = records.reduce((sum, { bytes }) => sum + bytes.length, 0);
     return ok({ kind: "new", bytes: Math.min(wire.length, 2 * newBytes) });
+  }
+
+  /** Returns the digest of the last stored batch. If that batch is damaged, the download goes back before it. */
+  async #digestOf(index: number): Promise<Digest | undefined> {
+    const { batches, past } = this.#store;
+    const last = await batches.batch(index).catch((error: unknown) => {
+      if (!isLogCorruption(error)) throw error;
+    });
+    if (last === undefined) past.refetch(index);
+    return last?.digest;
   }
 }
 

@@ -3,7 +3,13 @@ import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
 import type { OfferedSnapshot, Outcome } from "../../../core/sync/index.ts";
-import { type HostStore, markFetching, readPieceList, scheduleInstall } from "../store/index.ts";
+import {
+  type HostStore,
+  markFetching,
+  readPieceList,
+  removeOrphanedPieces,
+  scheduleInstall,
+} from "../store/index.ts";
 
 /** Verifies offers of snapshots, and stores their pieces. Its methods reject with the errors of the disk. */
 export class SnapshotGate {
@@ -26,10 +32,18 @@ export class SnapshotGate {
     return ok({ kind: "offer", snapshot: { ...offer.value, commit } });
   }
 
-  /** Whether a piece or a list is stored. It is durable afterwards: a killed process may only have written it. */
+  /** Removes the pieces of all fetched snapshots except these and the newest. */
+  keepOnly(retained: readonly SnapshotRef[]): Promise<void> {
+    return removeOrphanedPieces(this.#store, { isBehind: true, retained });
+  }
+
+  /**
+   * Whether a piece or a list is stored, and can be read. It is durable afterwards: a killed process may only have written
+   * it.
+   */
   async has(ref: SnapshotRef): Promise<boolean> {
     const { snapshots } = this.#store;
-    if ((await snapshots.read(ref)) === undefined) return false;
+    if ((await snapshots.read(ref).catch(() => undefined)) === undefined) return false;
     await snapshots.syncPiece(ref);
     return true;
   }

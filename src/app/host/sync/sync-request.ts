@@ -60,7 +60,7 @@ export function performRequest(item: SyncItem, context: RequestContext): Promise
     case "offer":
       return fetchOffer(context);
     case "list":
-      return fetchList(item.snapshot, context);
+      return fetchList(item, context);
     case "pieces":
       return fetchPieces(item.pieces, context);
     case "install":
@@ -112,10 +112,11 @@ async function fetchOffer({ get, whenOpen }: RequestContext): Promise<Result<Out
 }
 
 async function fetchList(
-  snapshot: OfferedSnapshot,
+  { snapshot, retained }: Extract<SyncItem, { kind: "list" }>,
   context: RequestContext,
 ): Promise<Result<Outcome>> {
   const { withStore, log } = context;
+  await withStore(({ snapshots }) => snapshots.keepOnly([snapshot, ...retained]));
   if (!(await withStore(({ snapshots }) => snapshots.has(snapshot)))) {
     const stored = await fetchPiece(snapshot, context);
     if (!stored.ok) return stored;

@@ -237,6 +237,7 @@ export function openReader(
           nodeKey,
           keysDirectory,
           role: reader,
+          catchUp: host.catchUp,
           canListen: () => canListen(splitEndpoint(config.net.listen)),
         }),
       ]

@@ -22,6 +22,7 @@ export class SnapshotFiles {
   readonly #files: FileSystem;
   readonly #directory: string;
   #exclusive: Promise<unknown> = Promise.resolve();
+  #creations = 0;
 
   constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
@@ -33,6 +34,16 @@ export class SnapshotFiles {
     const done = this.#exclusive.then(work);
     this.#exclusive = done.catch(() => undefined);
     return done;
+  }
+
+  /** Whether a snapshot is being created. No list names its pieces yet. */
+  get isCreating(): boolean {
+    return this.#creations > 0;
+  }
+
+  async whileCreating<T>(create: () => Promise<T>): Promise<T> {
+    await this.exclusively(async () => this.#creations++);
+    return create().finally(() => this.#creations--);
   }
 
   /** Reads a piece or a list; `undefined` if the file is missing or damaged. Throws errors of the disk. */

@@ -111,7 +111,15 @@ export async function freezeEndedState(
  * Writes the pieces of a snapshot, and yields to other work in between. Returns `undefined` if it was stopped. Throws
  * SNAPSHOT_TOO_LARGE.
  */
-export async function createSnapshot(
+export function createSnapshot(
+  ended: EndedState,
+  stores: SnapshotStores,
+  control: SnapshotControl,
+): Promise<EpochSnapshot | undefined> {
+  return stores.snapshots.whileCreating(() => writeSnapshot(ended, stores, control));
+}
+
+async function writeSnapshot(
   ended: EndedState,
   { state: store, snapshots: files }: SnapshotStores,
   control: SnapshotControl,
@@ -156,18 +164,25 @@ export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochS
 }
 
 /**
- * Removes pieces that belong to no stored snapshot. While the list of one is damaged, or an installation is scheduled, it
- * removes nothing. A host that `isBehind` a later epoch also keeps those of the snapshot that it is fetching.
+ * Removes pieces that belong to no stored snapshot. A host that `isBehind` a later epoch also keeps those of the newest
+ * snapshot that it is fetching, and of the `retained` ones. It removes nothing while a snapshot is created, an installation
+ * is scheduled, or a list that it needs is damaged or cannot be read.
  */
 export function removeOrphanedPieces(
   stores: SnapshotStores,
-  { isBehind = false } = {},
+  {
+    isBehind = false,
+    retained = [],
+  }: { isBehind?: boolean; retained?: readonly SnapshotRef[] } = {},
 ): Promise<void> {
-  return stores.snapshots.exclusively(async () => {
-    if (stores.state.get(logKeys.transfer) !== undefined) return;
-    if (!isBehind && stores.state.get(logKeys.fetching) !== undefined)
-      stores.state.write([[logKeys.fetching, undefined]]);
-    await removeOrphans(stores, new Set(isBehind ? await fetchedPieces(stores) : []));
+  const { state, snapshots } = stores;
+  return snapshots.exclusively(async () => {
+    if (snapshots.isCreating || state.get(logKeys.transfer) !== undefined) return;
+    if (!isBehind && state.get(logKeys.fetching) !== undefined)
+      state.write([[logKeys.fetching, undefined]]);
+    const fetched = [readSnapshotRef(state, logKeys.fetching) ?? [], retained].flat();
+    const pieces = await piecesOf(snapshots, fetched).catch(() => undefined);
+    if (pieces !== undefined) await removeOrphans(stores, pieces);
   });
 }
 
@@ -177,11 +192,16 @@ export function markFetching(state: StateStore, snapshot: EpochSnapshot): void {
   state.write([[logKeys.fetching, encodeSnapshotRef(snapshot)]]);
 }
 
-async function fetchedPieces({ state, snapshots }: SnapshotStores): Promise<readonly Digest[]> {
-  const snapshot = readSnapshotRef(state, logKeys.fetching);
-  if (snapshot === undefined) return [];
-  const list = await readPieceList(snapshots, snapshot);
-  return [snapshot, ...(list.ok ? list.value.pieces : [])].map(({ digest }) => digest);
+async function piecesOf(
+  files: SnapshotFiles,
+  snapshots: readonly SnapshotRef[],
+): Promise<Set<Digest>> {
+  const digests = new Set<Digest>();
+  for (const snapshot of snapshots) {
+    const list = await readPieceList(files, snapshot);
+    for (const { digest } of [snapshot, ...(list.ok ? list.value.pieces : [])]) digests.add(digest);
+  }
+  return digests;
 }
 
 async function removeOrphans(

@@ -10,7 +10,7 @@ import type {
 } from "../../../../core/consensus/index.ts";
 import type { RecordLog, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
-import { type BatchEntry, readBatchEntry } from "./batch-entry.ts";
+import { type BatchEntry, batchIndexInKey, readBatchEntry } from "./batch-entry.ts";
 import type { PastBatches } from "./past-batches.ts";
 
 /** A certificate is stored after this many batches or logged bytes, so that every requested range has one. */
@@ -319,11 +319,6 @@ export class BatchArchive {
     const [last, ...parts] = records;
     return last && { batch: protocol.batchOf(last, parts), bytes };
   }
-}
-
-/** Returns the index in a key of {@link logKeys.batch} or {@link logKeys.certificate}. */
-export function batchIndexInKey(key: string): number {
-  return Number.parseInt(key.slice(key.indexOf("/") + 1), 16);
 }
 
 async function readParts(log: LogReader, entry: BatchEntry): Promise<readonly StoredRecord[]> {

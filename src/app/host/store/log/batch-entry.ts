@@ -56,3 +56,8 @@ export function readBatchEntry(
   const entry = value && read(value, batchEntryShape, logKeys.batch(index));
   return entry?.ok ? entry.value : undefined;
 }
+
+/** Returns the index in a key of {@link logKeys.batch} or {@link logKeys.certificate}. */
+export function batchIndexInKey(key: string): number {
+  return Number.parseInt(key.slice(key.indexOf("/") + 1), 16);
+}

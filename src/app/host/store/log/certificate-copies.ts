@@ -10,16 +10,16 @@ import type { Network } from "../../../../core/committee/index.ts";
 import { listIfPresent } from "../../../../io/files/index.ts";
 import {
   type FileSystem,
+  isLogCorruption,
   type Position,
   type RecordLog,
   type StateStore,
-  StorageError,
 } from "../../../../io/ports/index.ts";
 import { openRecordLog } from "../../../../io/storage/index.ts";
 import { epochSpans, protocolAt } from "../epochs/epoch-end.ts";
 import { logKeys } from "../keys.ts";
 import { ignoreLogCorruption } from "../recovery/ignore-log-corruption.ts";
-import { batchIndexInKey } from "./batch-archive.ts";
+import { batchIndexInKey } from "./batch-entry.ts";
 import { decodeLogPosition } from "./positions.ts";
 
 /** Name of the directory. */
@@ -69,8 +69,7 @@ export class CertificateCopies {
       while (this.#appendNext(this.#open, network)) await this.#open.log.sync();
     } catch (error) {
       await this.close();
-      if (error instanceof StorageError && error.code === "STORAGE_LOG_CORRUPT")
-        await this.#discard();
+      if (isLogCorruption(error)) await this.#discard();
       throw error;
     }
   }

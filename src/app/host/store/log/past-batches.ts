@@ -5,10 +5,19 @@ import {
   type CertifiedBatch,
   recordKey,
 } from "../../../../core/consensus/index.ts";
-import type { FileSystem, Position, RecordLog, StateStore } from "../../../../io/ports/index.ts";
+import { listIfPresent } from "../../../../io/files/index.ts";
+import {
+  type FileSystem,
+  isLogCorruption,
+  type Position,
+  type RecordLog,
+  type StateStore,
+  StorageError,
+} from "../../../../io/ports/index.ts";
 import { openRecordLog } from "../../../../io/storage/index.ts";
 import { logKeys } from "../keys.ts";
-import { encodeBatchEntry } from "./batch-entry.ts";
+import { removeKeys } from "../remove-keys.ts";
+import { batchIndexInKey, encodeBatchEntry, readBatchEntry } from "./batch-entry.ts";
 import { decodeLogPosition, encodeLogPosition } from "./positions.ts";
 
 /**
@@ -96,6 +105,46 @@ export class PastBatches {
       [logKeys.past, bigEndian(last, 6)],
       [logKeys.pastEnd, encodeLogPosition(log.end)],
     ]);
+  }
+
+  /** Has a damaged batch fetched again. The backfill must not have gone beyond it. */
+  refetch(index: number): void {
+    this.#state.write([
+      [logKeys.batch(index), undefined],
+      [logKeys.past, bigEndian(index - 1, 6)],
+    ]);
+  }
+
+  /**
+   * Opens the log for the backfill. If its files were removed, it has all their batches fetched again, and returns false.
+   * Rejects with STORAGE_LOG_CORRUPT if only some are lost.
+   */
+  async prepare(): Promise<boolean> {
+    try {
+      await this.log;
+      return true;
+    } catch (error) {
+      if (!isLogCorruption(error)) throw error;
+      if ((await listIfPresent(this.#directory, this.#files)).length > 0)
+        throw new StorageError(
+          "STORAGE_LOG_CORRUPT",
+          `${error.message}; remove ${this.#directory}, and the host fetches its batches again`,
+        );
+    }
+    await this.#forgetAll();
+    return false;
+  }
+
+  async #forgetAll(): Promise<void> {
+    const state = this.#state;
+    const range = { start: logKeys.batch(0), end: logKeys.batch(2 ** 47) };
+    await removeKeys(state, range, (key) => {
+      const index = batchIndexInKey(key);
+      if (readBatchEntry(state, index)?.isPast !== true) return false;
+      if (index <= (this.until ?? 0)) state.write([[logKeys.past, bigEndian(index - 1, 6)]]);
+      return true;
+    });
+    state.write([[logKeys.pastEnd, undefined]]);
   }
 
   async close(): Promise<void> {

@@ -1,4 +1,4 @@
-import { StorageError } from "../../../../io/ports/index.ts";
+import { isLogCorruption } from "../../../../io/ports/index.ts";
 
 /**
  * Awaits work on old records, and lets it end early at a damaged one. Other hosts have that history, and the current
@@ -8,6 +8,6 @@ export async function ignoreLogCorruption(work: Promise<void>): Promise<void> {
   try {
     await work;
   } catch (error) {
-    if (!(error instanceof StorageError) || error.code !== "STORAGE_LOG_CORRUPT") throw error;
+    if (!isLogCorruption(error)) throw error;
   }
 }

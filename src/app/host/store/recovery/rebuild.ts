@@ -8,7 +8,12 @@ import {
   stateKeys,
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { BlobError, type StateStore, StorageError } from "../../../../io/ports/index.ts";
+import {
+  BlobError,
+  isLogCorruption,
+  type StateStore,
+  StorageError,
+} from "../../../../io/ports/index.ts";
 import { epochSpans, followStoredHops } from "../epochs/epoch-end.ts";
 import { type EpochTrailData, trailDirectoryName } from "../epochs/epoch-trail.ts";
 import { encodeGroupEpoch } from "../epochs/group-epoch.ts";
@@ -165,9 +170,7 @@ async function restoreEpochEnd(
     const ended =
       plan &&
       (await replayEpochs(store, { ...plan, at, verifier }).catch((error: unknown) => {
-        const isDamage =
-          error instanceof BlobError ||
-          (error instanceof StorageError && error.code === "STORAGE_LOG_CORRUPT");
+        const isDamage = error instanceof BlobError || isLogCorruption(error);
         if (!isDamage || usable.length === snapshots.length) throw error;
       }));
     if (ended !== undefined) return ended;
