@@ -49,7 +49,7 @@ export { refound } from "./epochs/epoch-refound.ts";
 export { type EpochOutcome, runEpochs } from "./epochs/epoch-run.ts";
 export { EpochWorld } from "./epochs/epoch-world.ts";
 export { SimBlobStore } from "./kernel/blob-store.ts";
-export { committeeChecks, epochChecks } from "./kernel/checks.ts";
+export { committeeChecks, epochChecks, registerChecks } from "./kernel/checks.ts";
 export { createSignatures } from "./kernel/crypto.ts";
 export { diskFaults, SimDisk } from "./kernel/disk.ts";
 export { SimHttp } from "./kernel/http.ts";

@@ -483,6 +483,10 @@ export class EpochHost implements EpochNode {
     }
   }
 
+  get processAndEpoch(): string {
+    return `${this.#process} ${this.epoch}`;
+  }
+
   get isCurrent(): boolean {
     return this.#sync?.catchUp.isCurrent === true;
   }

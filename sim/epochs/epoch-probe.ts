@@ -33,11 +33,14 @@ const runningHosts = ({ hosts }: EpochWorld): readonly EpochHost[] =>
 export async function probeNetwork(world: EpochWorld): Promise<void> {
   await probeOrder(world);
   await requireStep(world, ["I23", "a joining host does not get ready"], () => !isJoining(world));
-  const { epoch } = world.newest;
+  const { epoch, network } = world.newest;
   world.change({ kind: "end-epoch" });
   await requireStep(world, ["I23", `epoch ${epoch} does not end`], () =>
     runningHosts(world).every((host) => host.epoch > epoch),
   );
+  const oldKeys = network.writers.map(({ cosignKey }) => cosignKey);
+  if (world.newest.network.writers.every(({ cosignKey }) => oldKeys.includes(cosignKey)))
+    world.fail("E-old-keys", `no writer has new keys after epoch ${epoch}`);
   await probeOrder(world);
 }
 

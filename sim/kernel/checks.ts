@@ -49,6 +49,10 @@ export const epochChecks = [
   "E-traffic",
 ] as const;
 
+/** The checks of a world of registers. */
+export const registerChecks = ["I13", "I21", "I24", "R"] as const;
+
+export type RegisterCheck = (typeof registerChecks)[number];
 export type SharedCheck = (typeof sharedChecks)[number];
 export type CommitteeCheck = (typeof committeeChecks)[number];
 export type EpochCheck = (typeof epochChecks)[number];

@@ -41,6 +41,8 @@ interface MeteredHost {
   readonly id: string;
   readonly isHonest: boolean;
   readonly incarnation: number;
+  /** Names its process and its epoch. Without it, the incarnation does. */
+  readonly processAndEpoch?: string;
   readonly signatureChecks: number;
   readonly machine: { readonly state: { readonly commit: { readonly index: number } } } | undefined;
   crash(cause: "kill"): void;
@@ -83,7 +85,7 @@ class Meter {
   sentBytes = 0;
   /** Its links that have come up. A new link to a peer may repeat what the old one lost. */
   links = 0;
-  /** Incarnation and digest of a large response → how often it was sent. */
+  /** Process, epoch and digest of a large response → how often it was sent. */
   readonly responses = new Map<string, number>();
   window = { incarnation: 0, checks: 0, frames: 0, bytes: 0, requests: 0, executed: 0 };
 
@@ -176,7 +178,7 @@ export class Usage {
     if (reply === "silence" || !("body" in reply) || reply.body.length < largeBytes) return;
     if (!this.#isHonest(from) || !this.#isHonest(to)) return;
     const { host, responses } = this.#meter(to);
-    const key = `${host.incarnation} ${sha256(reply.body)}`;
+    const key = `${host.processAndEpoch ?? host.incarnation} ${sha256(reply.body)}`;
     const count = (responses.get(key) ?? 0) + 1;
     responses.set(key, count);
     const detail = `${to} requested the same ${reply.body.length} bytes ${count} times`;

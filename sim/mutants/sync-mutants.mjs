@@ -154,8 +154,8 @@ export const syncMutants = [
   },
   {
     file: "app/host/sync/history-gate.js",
-    find: "this.#storing.then(() => this.#take(wire, asked))",
-    put: "this.#take(wire, asked)",
+    find: "this.#storing.then(async",
+    put: "Promise.resolve().then(async",
     says: "sync: overlapping responses store old batches twice",
     test: "app/sync/history-gate",
   },

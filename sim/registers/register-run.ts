@@ -1,10 +1,12 @@
-import { Prng } from "../../src/core/base/index.ts";
+import { CodedError, Prng } from "../../src/core/base/index.ts";
+import type { Signer } from "../../src/core/crypto/index.ts";
 import {
   isLater,
   type RegisterRecord,
   type Timestamp,
   zeroTimestamp,
 } from "../../src/core/register/index.ts";
+import { describeError, type RegisterCheck } from "../kernel/checks.ts";
 import { isLinearizable, type Operation } from "../kernel/linearizable.ts";
 import { ByzantineRegisterClient, registerAttacks } from "./byzantine-register-client.ts";
 import { registerLies } from "./register-host.ts";
@@ -14,11 +16,14 @@ import { RegisterWorld } from "./register-world.ts";
 interface ClientOperation {
   readonly name: string;
   readonly kind: "read" | "write";
+  /** What a write was asked to store, or what a read has returned. */
   value: string | undefined;
   at: Timestamp;
   readonly invoked: number;
   responded: number;
 }
+
+type Client = ReturnType<RegisterWorld["client"]>;
 
 /** Result of a seed. */
 export interface RegisterOutcome {
@@ -42,8 +47,9 @@ const convergeMs = 60_000;
 export async function runRegisters(seed: number): Promise<RegisterOutcome> {
   const run = new RegisterRun(seed);
   await run.runFaultPhase();
-  const violation = (await run.runHealedPhase()) ?? run.check();
-  const { world, drawn, history } = run;
+  await run.runHealedPhase();
+  run.checkHistory();
+  const { world, drawn, history, violation } = run;
   return {
     epochs: world.newest.epoch,
     operations: history.length,
@@ -63,11 +69,16 @@ class RegisterRun {
   #value = 0;
   #isBusy = true;
   #pendingCount = 0;
-  #violation: string | undefined;
+  violation: string | undefined;
 
   constructor(seed: number) {
     this.world = new RegisterWorld(seed);
+    this.world.onThrown = (error) => this.#fail("I21", describeError(error));
     this.#random = new Prng(seed ^ 0x4e9);
+  }
+
+  #fail(check: RegisterCheck, detail: string): void {
+    this.violation ??= `${check} ${detail}`;
   }
 
   /** Returns true with probability `chance`, and then records `name`, which appears in the JSON output. */
@@ -151,28 +162,35 @@ class RegisterRun {
     while (this.#isBusy) {
       await world.sleep(this.#random.below(400));
       const name = names[this.#random.below(names.length)] ?? "notice";
-      const kind = this.#random.chance(0.5) ? "read" : "write";
-      const value = kind === "read" ? undefined : `value ${this.#value++}`;
-      const operation: ClientOperation = {
-        name,
-        kind,
-        value,
-        at: zeroTimestamp,
-        invoked: ++this.#logicalTime,
-        responded: Number.POSITIVE_INFINITY,
-      };
-      this.history.push(operation);
-      this.#pendingCount++;
-      try {
-        const record =
-          value === undefined
-            ? (await client.read(name)).record
-            : (await client.write(name, Buffer.from(value), signer)).record;
-        this.#complete(operation, record);
-      } catch (error) {
-        world.note(`client ${i}: ${String(error)}`);
-        this.drawn.add(`refused: ${String((error as { code?: unknown }).code)}`);
-      }
+      await this.#operate(name, client, this.#random.chance(0.5) ? undefined : signer);
+    }
+  }
+
+  /** Reads a register, or writes a new value if there is a signer. Returns whether that has succeeded. */
+  async #operate(name: string, client: Client, signer?: Signer): Promise<boolean> {
+    const value = signer && `value ${this.#value++}`;
+    const operation: ClientOperation = {
+      name,
+      kind: signer === undefined ? "read" : "write",
+      value,
+      at: zeroTimestamp,
+      invoked: ++this.#logicalTime,
+      responded: Number.POSITIVE_INFINITY,
+    };
+    this.history.push(operation);
+    this.#pendingCount++;
+    try {
+      const result = signer
+        ? client.write(name, Buffer.from(value ?? ""), signer)
+        : client.read(name);
+      this.#complete(operation, (await result).record);
+      return true;
+    } catch (error) {
+      if (!(error instanceof CodedError)) this.#fail("I21", describeError(error));
+      this.world.note(`${name}: ${String(error)}`);
+      this.drawn.add(`refused: ${String((error as { code?: unknown }).code)}`);
+      return false;
+    } finally {
       this.#pendingCount--;
     }
   }
@@ -210,20 +228,20 @@ class RegisterRun {
         name,
         Math.max(0, ...seen.map(({ at }) => at.n)) - this.#random.below(2),
       );
-      this.#violation = attacker.violation;
+      if (attacker.violation !== undefined) this.#fail("R", attacker.violation);
     }
   }
 
   #complete(operation: ClientOperation, record: RegisterRecord | undefined): void {
-    operation.value =
-      record?.value === undefined ? undefined : Buffer.from(record.value).toString();
+    if (operation.kind === "read")
+      operation.value = record?.value && Buffer.from(record.value).toString();
     operation.at = record?.at ?? zeroTimestamp;
     operation.responded = ++this.#logicalTime;
     this.world.note(`${operation.kind} ${operation.name} ${operation.value}`);
   }
 
   /** Ends all faults. Then every member must become ready and every operation must end. */
-  async runHealedPhase(): Promise<string | undefined> {
+  async runHealedPhase(): Promise<void> {
     const { world } = this;
     this.#isBusy = false;
     world.lossPerThousand = 0;
@@ -233,66 +251,55 @@ class RegisterRun {
       const members = world.membersOf(world.newest);
       for (const host of members) if (!host.isUp) void host.boot(epoch);
       if (this.#pendingCount === 0 && members.every((host) => host.isReady && host.epoch === epoch))
-        return this.#lastReads();
+        return this.#probe();
     }
     const states = world.hosts.map(
       (host) => `${host.name}:${host.epoch}${host.isReady ? "" : " not ready"}`,
     );
-    return `after the faults ended, ${this.#pendingCount} operations still wait; ${states.join(", ")}`;
+    this.#fail("I24", `${this.#pendingCount} operations still wait; ${states.join(", ")}`);
   }
 
-  async #lastReads(): Promise<string | undefined> {
+  /** Each register must be read, written and read again. */
+  async #probe(): Promise<void> {
     const { world } = this;
-    /** Name → why its read did not end. */
-    const missing = new Map(names.map((name) => [name, "no response"]));
-    for (const name of names) {
-      const operation: ClientOperation = {
-        name,
-        kind: "read",
-        value: undefined,
-        at: zeroTimestamp,
-        invoked: ++this.#logicalTime,
-        responded: Number.POSITIVE_INFINITY,
-      };
-      this.history.push(operation);
-      void world
-        .client()
-        .read(name)
-        .then(
-          ({ record }) => {
-            this.#complete(operation, record);
-            missing.delete(name);
-          },
-          (error) => missing.set(name, String(error)),
-        );
-    }
-    await world.run(20_000);
-    const [first] = missing;
-    return first && `last read of ${first.join(": ")}`;
+    const missing = new Set(names);
+    const probe = async (name: string): Promise<void> => {
+      for (const signer of [undefined, world.signer("publisher 0"), undefined])
+        if (!(await this.#operate(name, world.client(), signer))) return;
+      missing.delete(name);
+    };
+    for (const name of names) void probe(name);
+    for (let ms = 0; ms < convergeMs && this.#pendingCount > 0; ms += 500) await world.run(500);
+    if (missing.size > 0) this.#fail("I24", `cannot read and write ${[...missing].join(", ")}`);
   }
 
-  check(): string | undefined {
-    if (this.#violation !== undefined) return this.#violation;
+  checkHistory(): void {
     for (const name of names) {
-      const all = this.history.filter((entry) => entry.name === name);
-      const observed = all.filter(
-        ({ kind, responded }) => kind === "write" || responded < Number.POSITIVE_INFINITY,
-      );
-      const written = new Set(all.flatMap(({ kind, value }) => (kind === "write" ? [value] : [])));
-      const invented = observed.find(
-        ({ kind, value }) => kind === "read" && value !== undefined && !written.has(value),
-      );
-      if (invented !== undefined)
-        return `${name} returned a value that was never written: ${invented.value}`;
-      const reordered = findOutOfOrder(observed);
-      if (reordered !== undefined)
-        return `${name} returned to an older timestamp: ${JSON.stringify(reordered)}`;
-      const operations: Operation[] = observed.map((entry) => ({ ...entry, isDone: true }));
-      if (operations.length < 150 && !isLinearizable(operations))
-        return `${name} is not linearizable: ${JSON.stringify(observed)}`;
+      const fault = findFault(this.history.filter((entry) => entry.name === name));
+      if (fault !== undefined) this.#fail("I13", `${name} ${fault}`);
     }
-    return undefined;
   }
+}
+
+/** Describes why the history of one register is not linearizable. */
+function findFault(history: readonly ClientOperation[]): string | undefined {
+  const hasEnded = ({ responded }: ClientOperation): boolean =>
+    responded < Number.POSITIVE_INFINITY;
+  const valuesOf = (kind: string, all: readonly ClientOperation[]): Set<string | undefined> =>
+    new Set(all.filter((one) => one.kind === kind).map(({ value }) => value));
+  const [written, seen] = [valuesOf("write", history), valuesOf("read", history.filter(hasEnded))];
+  const invented = [...seen].find((value) => value !== undefined && !written.has(value));
+  if (invented !== undefined) return `returned a value that was never written: ${invented}`;
+  // A write without a response that no read saw constrains nothing, and would double the search.
+  const observed = history.filter(
+    (one) => hasEnded(one) || (one.kind === "write" && seen.has(one.value)),
+  );
+  const reordered = findOutOfOrder(observed);
+  if (reordered !== undefined)
+    return `returned to an older timestamp: ${JSON.stringify(reordered)}`;
+  const operations: Operation[] = observed.map((entry) => ({ ...entry, isDone: true }));
+  if (operations.length >= 150 || isLinearizable(operations)) return undefined;
+  return `is not linearizable: ${JSON.stringify(observed)}`;
 }
 
 /** Finds two operations of which the later one saw or wrote something older. */

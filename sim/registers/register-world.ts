@@ -27,6 +27,10 @@ export class RegisterWorld implements RegisterWorldContext {
   /** Messages lost per thousand. */
   lossPerThousand = 0;
   delayMs = 5;
+  /** Called if an honest server throws. To its client, that is only a request without a response. */
+  onThrown: (error: unknown) => void = (error) => {
+    throw error;
+  };
 
   constructor(seed: number, { founders = 4, others = 8 } = {}) {
     this.random = new Prng(seed);
@@ -193,7 +197,13 @@ export class RegisterWorld implements RegisterWorldContext {
     const isLost = (): boolean => this.random.below(1000) < this.lossPerThousand;
     await this.sleep(this.#delay());
     if (isLost()) return aborted;
-    const response = await this.host(server.name).respond(request);
+    const response = await this.host(server.name)
+      .respond(request)
+      .catch((error: unknown) => {
+        // A Byzantine server runs the same code on entries that it makes up.
+        if (!this.host(server.name).isByzantine) this.onThrown(error);
+        return undefined;
+      });
     await this.sleep(this.#delay());
     if (response === undefined || isLost()) return aborted;
     if (response instanceof Uint8Array) {

@@ -3,25 +3,27 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { committeeChecks, epochChecks } from "../../sim/index.ts";
+import { committeeChecks, epochChecks, registerChecks } from "../../sim/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
 import { isLong } from "../support/scope.ts";
 import { committeeFaults, epochFaults } from "./faults/faults.ts";
 import { inputs, withFault, writers } from "./faults/plant.ts";
-import { committeeSeeds, epochSeeds } from "./faults/worlds.ts";
+import { registerFaults } from "./faults/register-faults.ts";
+import { committeeSeeds, epochSeeds, registerSeeds } from "./faults/worlds.ts";
 
-const seeds = { ...committeeSeeds, ...epochSeeds };
+const seeds = { ...committeeSeeds, ...epochSeeds, ...registerSeeds };
 
 test("the manual lists exactly the checks of each kind of world", () => {
   const page = readFileSync(
     new URL("../../../docs/internals/invariants.md", import.meta.url),
     "utf8",
   );
-  const rows = [...page.matchAll(/^\| `([\w-]+)` \| (all|one committee|epochs) \|/gm)];
+  const rows = [...page.matchAll(/^\| `([\w-]+)` \| ([a-z, ]+) \|/gm)];
   const listedFor = (kind: string) =>
-    rows.flatMap(([, check, worlds]) => (worlds === kind || worlds === "all" ? check : [])).sort();
-  assert.deepEqual(listedFor("one committee"), committeeChecks.toSorted());
+    rows.flatMap(([, check, worlds]) => (worlds?.includes(kind) ? check : [])).sort();
+  assert.deepEqual(listedFor("committee"), committeeChecks.toSorted());
   assert.deepEqual(listedFor("epochs"), epochChecks.toSorted());
+  assert.deepEqual(listedFor("registers"), registerChecks.toSorted());
 });
 
 test("checks use the product only to decode, and for constants", () => {
@@ -53,6 +55,7 @@ for (const [name, run] of Object.entries(seeds).filter(([name]) => name !== "for
 for (const [kind, table, usual] of [
   ["committee", committeeFaults, "calm"],
   ["epochs", epochFaults, "absence"],
+  ["registers", registerFaults, "registers"],
 ] as const)
   for (const [check, faults] of Object.entries(table))
     for (const [says, plant, { [kind]: name = usual } = {}] of faults)

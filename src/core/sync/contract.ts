@@ -69,7 +69,11 @@ export type SyncItem =
       readonly snapshot: OfferedSnapshot;
       readonly retained: readonly OfferedSnapshot[];
     }
-  | { readonly kind: "pieces"; readonly pieces: readonly SnapshotRef[] }
+  | {
+      readonly kind: "pieces";
+      readonly snapshot: OfferedSnapshot;
+      readonly pieces: readonly SnapshotRef[];
+    }
   /** Needs no source: all pieces are stored. */
   | { readonly kind: "install"; readonly snapshot: OfferedSnapshot }
   | { readonly kind: "splits" }

@@ -132,7 +132,7 @@ function snapshotItem(
   if (kind === "install")
     return missing === 0 && !context.isInstalling ? { kind, snapshot } : undefined;
   const pieces = context.transfers.assign(snapshot, { ...context, pace: context.paceOf(kind) });
-  return pieces.length > 0 ? { kind, pieces } : undefined;
+  return pieces.length > 0 ? { kind, snapshot, pieces } : undefined;
 }
 
 /** A host that does not advance may be in a group that has split. A useless response only makes it look earlier. */

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Scheduler, SimDisk } from "../../../sim/index.ts";
-import { unfinishedTransfer } from "../../../src/app/host/store/index.ts";
+import { offerSnapshot, unfinishedTransfer } from "../../../src/app/host/store/index.ts";
 import { CatchUp, type Contact, type SyncPorts } from "../../../src/app/host/sync/index.ts";
 import { SnapshotGate } from "../../../src/app/host/sync/snapshot-gate.ts";
 import {
@@ -205,3 +205,43 @@ test("a stored piece that cannot be read is fetched again", async (t) => {
   await run(10_000);
   assert.equal(unfinishedTransfer(store.state)?.epoch, 1);
 });
+
+test("an old snapshot that the disk refuses does not delay a newer one", async (t) => {
+  believeOffers(t);
+  const { store, servers, error, run } = await hostOf(t, "snapshot");
+  const [old, newer] = [snapshotOf(1), snapshotOf(2)];
+  const put = store.snapshots.put.bind(store.snapshots);
+  t.mock.method(store.snapshots, "put", (ref: SnapshotRef, bytes: Uint8Array) =>
+    old.files.has(ref.digest) ? diskFull() : put(ref, bytes),
+  );
+  servers.a = offeringInTurn([old]);
+  servers.b = () => Promise.reject(new Error("not reachable"));
+  await run(10_000);
+  assert.equal(error.mock.callCount(), 1);
+  servers.b = async (endpoint, { digest }) =>
+    endpoint === snapshotOfferEndpoint ? newer.offer : (newer.files.get(digest) ?? []);
+  await run(20_000);
+  assert.equal(unfinishedTransfer(store.state)?.epoch, 2);
+});
+
+for (const damage of ["damaged", "unreadable"] as const)
+  test(`a download goes on if the list of the host's own snapshot is ${damage}`, async (t) => {
+    const { disk, store, run } = await hostOf(t, "snapshot");
+    const own = snapshotOf(0);
+    for (const piece of own.pieces)
+      await store.snapshots.put(piece, own.files.get(piece.digest) ?? assert.fail());
+    offerSnapshot(store.state, own.offer);
+    const read = store.snapshots.read.bind(store.snapshots);
+    t.mock.method(store.snapshots, "read", (ref: SnapshotRef) =>
+      damage === "unreadable" && ref.digest === own.offer.digest
+        ? Promise.reject(new Error("EIO"))
+        : read(ref),
+    );
+    await run(10_000);
+    assert.equal(unfinishedTransfer(store.state)?.epoch, 1);
+    const names = await disk.readdir("/data/snapshots");
+    assert.equal(
+      own.pieces.every(({ digest }) => names.includes(digest)),
+      damage === "unreadable",
+    );
+  });

@@ -31,9 +31,13 @@ import type { committeeSeeds, epochSeeds } from "./worlds.ts";
 export type Fault = readonly [
   says: string,
   plant: Plant,
-  seeds?: { committee?: keyof typeof committeeSeeds; epochs?: keyof typeof epochSeeds },
+  seeds?: {
+    committee?: keyof typeof committeeSeeds;
+    epochs?: keyof typeof epochSeeds;
+    registers?: "registers";
+  },
 ];
-type Faults<Check extends string> = Record<Check, readonly [Fault, ...Fault[]]>;
+export type Faults<Check extends string> = Record<Check, readonly [Fault, ...Fault[]]>;
 
 const tick: HostInput = { type: "tick" };
 const otherDigest = "0".repeat(64) as Digest;

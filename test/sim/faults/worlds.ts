@@ -6,6 +6,7 @@ import {
   planOf,
   runEpochs,
   runPlan,
+  runRegisters,
   type World,
 } from "../../../sim/index.ts";
 
@@ -37,7 +38,8 @@ export const committeeSeeds = {
   contention: planned({ ...calm(), everyMs: 100 }),
   equivocator: planned(calm({ consensus: "dag", cheats: 1, adversary: "equivocator" })),
   // Nothing needs to be planted here. See `stress.test.ts`.
-  "fork bomb": async () => (await runPlan(planOf(20080, { stress: true }))).expected?.failure.replace(":", ""),
+  "fork bomb": async () =>
+    (await runPlan(planOf(20080, { stress: true }))).expected?.failure.replace(":", ""),
   small: planned(planOf(771054, { stress: true, consensus: "pbft" })),
   bulky: planned(planOf(6, { stress: true, consensus: "pbft" })),
   "bulky with a reader": planned({ ...planOf(6, { stress: true, consensus: "pbft" }), readers: 1 }),
@@ -53,4 +55,8 @@ export const epochSeeds = {
   "long absence": withEpochs(5, { stress: true, consensus: "pbft" }),
   changes: withEpochs(106, { consensus: "pbft" }),
   contest: withEpochs(2, { consensus: "pbft" }),
+} satisfies Record<string, Seed>;
+
+export const registerSeeds = {
+  registers: async () => (await runRegisters(2)).violation,
 } satisfies Record<string, Seed>;

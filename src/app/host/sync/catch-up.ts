@@ -64,8 +64,9 @@ export class CatchUp {
   readonly #storeWork = new Set<Promise<unknown>>();
   readonly #warnedMs = new BoundedMap<string, number>(warnings.sourcesMax, "oldest");
   #cancelWake: (() => void) | undefined;
-  /** When the disk last refused each download. */
-  readonly #storeFailedMs = { offer: Number.NEGATIVE_INFINITY, history: Number.NEGATIVE_INFINITY };
+  #historyFailedMs = Number.NEGATIVE_INFINITY;
+  /** When the disk last refused a snapshot, and that snapshot's last batch. */
+  #snapshotFailure = { atMs: Number.NEGATIVE_INFINITY, commit: 0 };
   #isStepping = false;
   #isStopped = false;
 
@@ -180,12 +181,14 @@ export class CatchUp {
     if (outcome !== undefined) this.#push({ type: "outcome", id, outcome });
   }
 
-  /** A disk that has just refused a download would refuse the next one too. */
+  /** A disk that has just refused a download would refuse it again. A newer snapshot takes the space of older ones. */
   async #fetch(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
-    const isDiskFailing =
-      (item.kind === "offer" || item.kind === "history") &&
-      this.#deps.ports.clock.elapsedMs() < this.#storeFailedMs[item.kind] + storeRetryMs;
-    return isDiskFailing ? ok({ kind: "discarded" }) : performRequest(item, context);
+    const sinceMs = this.#deps.ports.clock.elapsedMs() - storeRetryMs;
+    if (item.kind === "history" && this.#historyFailedMs > sinceMs)
+      return ok({ kind: "discarded" });
+    const { atMs, commit } = this.#snapshotFailure;
+    const isPaused = item.kind === "list" && atMs > sinceMs && item.snapshot.commit <= commit;
+    return isPaused ? ok({ kind: "empty" }) : performRequest(item, context);
   }
 
   #contextOf(
@@ -276,9 +279,10 @@ export class CatchUp {
 
   #onStoreFailure(item: SyncItem, { cause }: StoreFailure): Outcome {
     const { ports, log } = this.#deps;
-    const isHistory = item.kind === "history";
-    this.#storeFailedMs[isHistory ? "history" : "offer"] = ports.clock.elapsedMs();
-    const what = isHistory ? "old batches" : "the snapshot";
+    const atMs = ports.clock.elapsedMs();
+    if ("snapshot" in item) this.#snapshotFailure = { atMs, commit: item.snapshot.commit };
+    else this.#historyFailedMs = atMs;
+    const what = "snapshot" in item ? "the snapshot" : "old batches";
     if (this.#mayWarn(what)) log.error({ reason: String(cause) }, `cannot store ${what}`);
     return { kind: "discarded" };
   }

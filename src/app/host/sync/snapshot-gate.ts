@@ -32,9 +32,9 @@ export class SnapshotGate {
     return ok({ kind: "offer", snapshot: { ...offer.value, commit } });
   }
 
-  /** Removes the pieces of all fetched snapshots except these and the newest. */
+  /** Removes the pieces of all fetched snapshots except these and the newest. The download goes on if that fails. */
   keepOnly(retained: readonly SnapshotRef[]): Promise<void> {
-    return removeOrphanedPieces(this.#store, { isBehind: true, retained });
+    return removeOrphanedPieces(this.#store, { isBehind: true, retained }).catch(() => undefined);
   }
 
   /**
@@ -66,6 +66,8 @@ export class SnapshotGate {
     if (!list.ok) return list;
     if (list.value.epoch !== snapshot.epoch)
       return fail("OTHER_EPOCH", "the list of pieces is of another epoch");
+    // Without its list, the pieces would count as orphans after a power cut.
+    await this.#store.snapshots.sync();
     markFetching(this.#store.state, snapshot);
     const { pieces } = list.value;
     const missing: SnapshotRef[] = [];

@@ -166,7 +166,7 @@ export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochS
 /**
  * Removes pieces that belong to no stored snapshot. A host that `isBehind` a later epoch also keeps those of the newest
  * snapshot that it is fetching, and of the `retained` ones. It removes nothing while a snapshot is created, an installation
- * is scheduled, or a list that it needs is damaged or cannot be read.
+ * is scheduled, or a list cannot be read. A stored snapshot with a damaged list gives way only to a download.
  */
 export function removeOrphanedPieces(
   stores: SnapshotStores,
@@ -182,7 +182,7 @@ export function removeOrphanedPieces(
       state.write([[logKeys.fetching, undefined]]);
     const fetched = [readSnapshotRef(state, logKeys.fetching) ?? [], retained].flat();
     const pieces = await piecesOf(snapshots, fetched).catch(() => undefined);
-    if (pieces !== undefined) await removeOrphans(stores, pieces);
+    if (pieces !== undefined) await removeOrphans(stores, pieces, retained.length > 0);
   });
 }
 
@@ -207,12 +207,17 @@ async function piecesOf(
 async function removeOrphans(
   { state, snapshots }: SnapshotStores,
   retained: Set<Digest>,
+  needsSpace: boolean,
 ): Promise<void> {
   for (const snapshot of storedSnapshots(state)) {
     const list = await readPieceList(snapshots, snapshot);
     const history = await historyPieces(snapshots, snapshot);
-    if (!list.ok || history === undefined) return;
-    for (const { digest: piece } of [snapshot, ...list.value.pieces, ...history])
+    if (!needsSpace && (!list.ok || history === undefined)) return;
+    for (const { digest: piece } of [
+      snapshot,
+      ...(list.ok ? list.value.pieces : []),
+      ...(history ?? []),
+    ])
       retained.add(piece);
     retained.add(historyListName(snapshot.digest));
   }

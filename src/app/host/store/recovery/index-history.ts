@@ -4,10 +4,11 @@ import type { Position, RecordLog, StateStore } from "../../../../io/ports/index
 import { epochSpans, protocolAt } from "../epochs/epoch-end.ts";
 import type { EnteredEpoch } from "../epochs/epoch-trail.ts";
 import { isSameGroupEpoch } from "../epochs/group-epoch.ts";
+import { logKeys } from "../keys.ts";
 import { encodeBatchEntry, readBatchEntry } from "../log/batch-entry.ts";
 import { LogIndex } from "../log/log-index.ts";
 import type { PastBatches } from "../log/past-batches.ts";
-import { decodeLogPosition, isBefore } from "../log/positions.ts";
+import { decodeLogPosition, encodeLogPosition, isBefore } from "../log/positions.ts";
 import { ignoreLogCorruption } from "./ignore-log-corruption.ts";
 
 /** Batches indexed between two flushes of the state store. */
@@ -111,6 +112,8 @@ async function indexPast({ state, past }: Logs, network: Network): Promise<void>
   const spans = epochSpans(network);
   const last = lastBatchBefore(network);
   const log = await past.log;
+  // Otherwise the next opening would take damage for a torn write, and cut off batches that are indexed.
+  state.write([[logKeys.pastEnd, encodeLogPosition(log.end)]]);
   const parts = new Map<string, Position>();
   const missingAfter = (index: number): number => (firstGap(state, index, last) ?? last) + 1;
   let next = missingAfter(0);
