@@ -5,6 +5,8 @@ import type { EpochWorld } from "./epoch-world.ts";
 
 /** Both sides must have stopped ordering within this time, virtual milliseconds. */
 const stopMs = 60_000;
+/** How long they must then stay stopped, virtual milliseconds. */
+const staysMs = 10_000;
 
 /**
  * The administrators wrongly declare a running committee lost: one of its writers is cut off, and they refound the
@@ -37,10 +39,13 @@ export async function refoundLiveCommittee(world: EpochWorld): Promise<boolean> 
   // A writer that was down when the others stopped is one of f, and can order nothing alone.
   const hasStopped = (side: readonly EpochHost[]): boolean =>
     side.filter(({ writer }) => writer !== undefined).length <= network.faults.f;
-  for (let ms = 0; ms < stopMs && !(hasStopped(refounded) && hasStopped(members)); ms += 500)
+  // A side that is only between two epochs has not stopped.
+  let stoppedMs = 0;
+  for (let ms = 0; ms < stopMs + staysMs && stoppedMs < staysMs; ms += 500) {
     await world.run(500);
-  if (!hasStopped(refounded) || !hasStopped(members))
-    world.fail("E-contest", "two networks of one name keep ordering");
+    stoppedMs = hasStopped(refounded) && hasStopped(members) ? stoppedMs + 500 : 0;
+  }
+  if (stoppedMs < staysMs) world.fail("E-contest", "two networks of one name keep ordering");
   await chooseOldNetwork(world, members);
   return true;
 }

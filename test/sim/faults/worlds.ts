@@ -54,7 +54,7 @@ export const epochSeeds = {
   "dag absence": withEpochs(3, { stress: true, consensus: "dag" }),
   "long absence": withEpochs(5, { stress: true, consensus: "pbft" }),
   changes: withEpochs(106, { consensus: "pbft" }),
-  contest: withEpochs(2, { consensus: "pbft" }),
+  contest: withEpochs(14, { consensus: "pbft" }),
 } satisfies Record<string, Seed>;
 
 export const registerSeeds = {
