@@ -12,8 +12,8 @@ const largeBytes = 2048;
 const windowMs = 5000;
 /** Signatures that a host may check in a window: some for its clients and its restarts, and a few per input. */
 const checks = { free: 5000, perFrame: 8, bytesPerCheck: 64 };
-/** HTTP requests that a host may send in a window, and that it may add for each batch that it executes. */
-const requests = { free: 150, perBatch: 20 };
+/** HTTP requests that a host may send in a window, and that it may add for each executed batch and new large response. */
+const requests = { free: 150, perItem: 20 };
 /** How often honest sources may have to send one large response to a host, in one epoch and process. */
 const repeatsMax = 16;
 /** Copies of all payload that a writer may send to each other host: one that it pushes, and one that it serves. */
@@ -85,9 +85,9 @@ class Meter {
   sentBytes = 0;
   /** Its links that have come up. A new link to a peer may repeat what the old one lost. */
   links = 0;
-  /** Process, epoch and digest of a large response → how often it was sent. */
+  /** Process, epoch and digest of a large response → how often honest sources have sent it. */
   readonly responses = new Map<string, number>();
-  window = { incarnation: 0, checks: 0, frames: 0, bytes: 0, requests: 0, executed: 0 };
+  window = { incarnation: 0, checks: 0, frames: 0, bytes: 0, requests: 0, items: 0 };
 
   constructor(host: MeteredHost) {
     this.host = host;
@@ -176,10 +176,10 @@ export class Usage {
 
   #onReply(from: string, to: string, reply: HttpReply): void {
     if (reply === "silence" || !("body" in reply) || reply.body.length < largeBytes) return;
-    if (!this.#isHonest(from) || !this.#isHonest(to)) return;
+    if (!this.#isHonest(to)) return;
     const { host, responses } = this.#meter(to);
     const key = `${host.processAndEpoch ?? host.incarnation} ${sha256(reply.body)}`;
-    const count = (responses.get(key) ?? 0) + 1;
+    const count = (responses.get(key) ?? 0) + Number(this.#isHonest(from));
     responses.set(key, count);
     const detail = `${to} requested the same ${reply.body.length} bytes ${count} times`;
     this.#judge("repeats", count / repeatsMax, detail);
@@ -250,8 +250,8 @@ export class Usage {
   #endWindow(meter: Meter): void {
     const { id, incarnation, signatureChecks, machine } = meter.host;
     const bytes = this.#world.lines.receivedBytes(id, (from) => this.#isHonest(from));
-    const executed = machine?.state.commit.index ?? 0;
-    const next = { incarnation, checks: signatureChecks, frames: 0, bytes, requests: 0, executed };
+    const items = (machine?.state.commit.index ?? 0) + meter.responses.size;
+    const next = { incarnation, checks: signatureChecks, frames: 0, bytes, requests: 0, items };
     // A restart checks the whole log again.
     if (incarnation === meter.window.incarnation) this.#checkWork(meter, next);
     meter.window = next;
@@ -268,7 +268,7 @@ export class Usage {
       Math.min(1_000_000, next.bytes - window.bytes) / checks.bytesPerCheck;
     const detail = `${id} checked ${done} signatures for ${window.frames} frames`;
     this.#judge("checks", done / (checks.free + inputs), detail);
-    const most = requests.free + requests.perBatch * Math.max(0, next.executed - window.executed);
+    const most = requests.free + requests.perItem * Math.max(0, next.items - window.items);
     this.#judge("requests", window.requests / most, `${id} sent ${window.requests} requests`);
   }
 

@@ -85,8 +85,9 @@ function itemIfWanted(
     case "hops":
       return { kind };
     case "batches": {
-      // A snapshot that is on offer gets a head start.
-      const isSpared = offerOf(visit) !== undefined && !context.isReplayOverdue;
+      // A wanted snapshot gets a head start.
+      const isSpared =
+        !context.isReplayOverdue && wantsSnapshotAt(offerOf(visit)?.commit, visit, context);
       return visit.wantsBatches && !isSpared ? { kind, bytesMax } : undefined;
     }
     case "offer":

@@ -74,6 +74,16 @@ describe("when a snapshot is wanted", () => {
     assert.deepEqual([host.sent("offer").length, host.sent("batches").length], [1, 0]);
   });
 
+  test("not if the host has its state, and then the offer does not delay the batches", () => {
+    const { host, snapshot } = behind(9000);
+    host.advance({ commit: 5000 });
+    const old = replyWith({ kind: "offer", snapshot: { ...snapshot, commit: 5000 } });
+    host.respond = ({ item }) => (item.kind === "offer" ? old : empty);
+    host.run(100);
+    const counts = (["offer", "list", "batches"] as const).map((kind) => host.sent(kind).length);
+    assert.deepEqual(counts, [1, 0, 1]);
+  });
+
   test("after 10 s if no source supplies the batches before a near epoch", () => {
     const { host } = behind(5);
     host.run(9900);
