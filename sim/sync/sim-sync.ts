@@ -78,7 +78,10 @@ export class SimSync {
     this.#process = process;
     const call = http.clientOf(id);
     this.ports = { clock, call: (...args) => call(...args).finally(whenAwake) };
-    this.catchUp = new CatchUp({ ports: this.ports, verifier, log: silentLog, seed, fatal });
+    // A simulated disk has no size.
+    const checkRoom = (): void => undefined;
+    const { ports } = this;
+    this.catchUp = new CatchUp({ ports, verifier, log: silentLog, seed, checkRoom, fatal });
     this.#gateway = new SimGateway(process);
     const server: HttpServer = (request) => this.#gateway.respond(request);
     http.listen(id, wrapServer?.(server) ?? server);

@@ -63,7 +63,7 @@ export type SyncItem =
   | { readonly kind: "hops" }
   | { readonly kind: "batches"; readonly bytesMax: number }
   | { readonly kind: "offer" }
-  /** The host first removes the pieces of all fetched snapshots except `retained` and the newest. */
+  /** The host first removes the pieces of all fetched snapshots except the newest and `retained`, which include this one. */
   | {
       readonly kind: "list";
       readonly snapshot: OfferedSnapshot;

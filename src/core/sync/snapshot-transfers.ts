@@ -3,6 +3,12 @@ import type { SnapshotRef } from "../committee/index.ts";
 import type { OfferedSnapshot, Outcome, SyncRequest, TransferProgress } from "./contract.ts";
 import type { Pace } from "./pace.ts";
 
+/**
+ * After the disk has refused a snapshot: how long that one waits, and how long the host fetches and keeps no other than the
+ * newest, milliseconds.
+ */
+const refusalMs = { pause: 60_000, shortage: 600_000 };
+
 interface Transfer {
   readonly snapshot: OfferedSnapshot;
   readonly total: number;
@@ -21,6 +27,8 @@ export class SnapshotTransfers {
   readonly #transfers = new Map<Digest, Transfer>();
   /** Piece → the request that asked for it last. Bound: the pieces of the open requests. */
   readonly #open = new Map<Digest, { readonly id: number; readonly sinceMs: number }>();
+  /** When the disk last refused a snapshot, and that snapshot's last batch. */
+  #refusal = { atMs: Number.NEGATIVE_INFINITY, commit: 0 };
 
   /** Progress of the newest snapshot; `undefined` if none is being fetched. */
   get progress(): TransferProgress | undefined {
@@ -37,27 +45,32 @@ export class SnapshotTransfers {
     return this.#transfers.get(digest)?.missing.size;
   }
 
-  /** The snapshots whose pieces must stay on the disk. */
-  get retained(): readonly OfferedSnapshot[] {
+  /** The snapshots that may occupy the disk, the newest first. */
+  retained(nowMs: number): readonly OfferedSnapshot[] {
     const fetched = [...this.#transfers.values()].map(({ snapshot }) => snapshot);
-    return [
-      ...new Map([...fetched, ...this.#offers.values()].map((one) => [one.digest, one])).values(),
-    ];
+    const all = new Map([...fetched, ...this.#offers.values()].map((one) => [one.digest, one]));
+    const sorted = [...all.values()].sort((a, b) => b.epoch - a.epoch);
+    return nowMs < this.#refusal.atMs + refusalMs.shortage ? sorted.slice(0, 1) : sorted;
+  }
+
+  /** Whether the host may write this snapshot to its disk. A newer one than was refused takes the space of older ones. */
+  mayStore({ digest, commit }: OfferedSnapshot, nowMs: number): boolean {
+    const isPaused = nowMs < this.#refusal.atMs + refusalMs.pause && commit <= this.#refusal.commit;
+    return !isPaused && this.retained(nowMs).some((one) => one.digest === digest);
   }
 
   /** Takes the outcome of any request of a visit. */
-  onOutcome({ source, item }: SyncRequest, outcome: Outcome): void {
-    if (outcome.kind === "offer") {
+  onOutcome({ source, item }: SyncRequest, outcome: Outcome, nowMs: number): void {
+    if ("snapshot" in item && outcome.kind === "discarded") {
+      this.#refusal = { atMs: nowMs, commit: item.snapshot.commit };
+      // The next download begins with a request for the list, which frees the space of all others.
+      this.#transfers.clear();
+    } else if (outcome.kind === "offer") {
       this.#offers.delete(source);
       this.#offers.set(source, outcome.snapshot);
     } else if (item.kind === "list" && outcome.kind === "list") this.#begin(item.snapshot, outcome);
     // If a piece has been lost meanwhile, the next visit reads the list again.
     else if (item.kind === "install") this.#transfers.delete(item.snapshot.digest);
-    else if ((item.kind === "list" || item.kind === "pieces") && outcome.kind === "discarded") {
-      // The disk may be full. The next request for a list frees all that the newest snapshot does not need.
-      this.#offers.clear();
-      this.#transfers.clear();
-    }
   }
 
   #begin(snapshot: OfferedSnapshot, { missing, total }: Extract<Outcome, { kind: "list" }>): void {

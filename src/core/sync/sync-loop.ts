@@ -353,7 +353,7 @@ export class SyncLoop {
     this.#transfers.release(id);
     this.#measure(request, outcome, now);
     if ("broadcast" in owner) return this.#onPollOutcome(request, outcome, now);
-    this.#transfers.onOutcome(request, outcome);
+    this.#transfers.onOutcome(request, outcome, now.nowMs);
     this.#retainTransfers(now);
     owner.visit.outcomes.set(item.kind, outcome);
     this.#advance(owner.visit, now);

@@ -125,14 +125,16 @@ function snapshotItem(
 ): SyncItem | undefined {
   const snapshot = offerOf(visit);
   if (snapshot === undefined || !wantsSnapshotAt(snapshot.commit, visit, context)) return undefined;
-  const missing = context.transfers.missingCount(snapshot);
+  const { transfers, nowMs } = context;
+  if (!transfers.mayStore(snapshot, nowMs)) return undefined;
+  const missing = transfers.missingCount(snapshot);
   if (kind === "list")
     return missing === undefined
-      ? { kind, snapshot, retained: context.transfers.retained }
+      ? { kind, snapshot, retained: transfers.retained(nowMs) }
       : undefined;
   if (kind === "install")
     return missing === 0 && !context.isInstalling ? { kind, snapshot } : undefined;
-  const pieces = context.transfers.assign(snapshot, { ...context, pace: context.paceOf(kind) });
+  const pieces = transfers.assign(snapshot, { ...context, pace: context.paceOf(kind) });
   return pieces.length > 0 ? { kind, snapshot, pieces } : undefined;
 }
 

@@ -4,7 +4,7 @@ import { type BlobSpace, DiskFullError } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
 import { ioBytes } from "./checksums.ts";
 
-/** The part of the reserve that change lists and compaction may use. The log and the state keep the rest. */
+/** The part of the reserve that change lists, snapshots and compaction may use. The log and the state keep the rest. */
 const priorityShare = 3 / 4;
 /** How long a reported shortage counts, milliseconds. A host retries more often than that. */
 const shortageMs = 45_000;
@@ -25,6 +25,12 @@ export interface Need {
   readonly bytes: number;
   /** Whether it may use the reserve. */
   readonly hasPriority: boolean;
+}
+
+/** The bytes that a write may use on the disk of a directory. */
+export function roomIn(directory: string, { hasPriority }: Pick<Need, "hasPriority">): number {
+  const { freeBytes, reserveBytes } = diskSpace(directory);
+  return freeBytes - (hasPriority ? 1 - priorityShare : 1) * reserveBytes;
 }
 
 /** Passes on the content of a write, and throws DISK_FULL once the rest no longer fits. */
@@ -153,9 +159,8 @@ export class DiskBudget implements BlobSpace {
   }
 
   #roomFor(own: Reservation): number {
-    const { freeBytes, reserveBytes } = diskSpace(this.#directory);
-    if (own.hasPriority) return freeBytes - (1 - priorityShare) * reserveBytes;
-    let room = freeBytes - reserveBytes;
+    let room = roomIn(this.#directory, own);
+    if (own.hasPriority) return room;
     for (const other of this.#reservations)
       if (other !== own && other.bytes <= own.bytes) room -= other.bytes;
     return room;

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { diskSpace, ignoreAbsent, nodeFiles, replaceFile } from "../files/index.ts";
 import { DiskFullError, type FileSystem } from "../ports/index.ts";
-import type { Disposables } from "./disk-budget.ts";
+import { type Disposables, type Need, roomIn } from "./disk-budget.ts";
 import { isDiskFull } from "./disk-full.ts";
 import { PartialFiles } from "./partial-files.ts";
 import { retryingFiles } from "./retrying-files.ts";
@@ -60,6 +60,14 @@ export class DiskReserve {
   async prepareCollection(): Promise<void> {
     const { freeBytes, ballastBytes } = diskSpace(this.#directory);
     if (freeBytes < ballastBytes) await rm(this.#path("gc"), { force: true });
+  }
+
+  /** Throws DISK_FULL if a download would take the space that the write-ahead log and the state need. */
+  checkRoom(need: Need): void {
+    if (need.bytes > roomIn(this.#directory, need))
+      throw new DiskFullError(
+        `the disk of ${this.#directory} is full; add space, or free some: smalti gc`,
+      );
   }
 
   #path(purpose: (typeof purposes)[number]): string {

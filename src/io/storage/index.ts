@@ -15,6 +15,7 @@
 export type { BlobStoreOptions } from "./blob-options.ts";
 export type { FileBlobStore } from "./blob-store.ts";
 export { refuseUnmountedBlobs } from "./blob-volumes.ts";
+export type { Need } from "./disk-budget.ts";
 export { isAbandonedWrite } from "./disk-full.ts";
 export { DiskReserve } from "./disk-reserve.ts";
 export { flattenBlobStore, openBlobStore } from "./open-blob-store.ts";

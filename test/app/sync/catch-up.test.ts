@@ -11,11 +11,13 @@ import {
   snapshotPieceEndpoint,
 } from "../../../src/app/shared/api/index.ts";
 import { ServerError } from "../../../src/app/shared/http/index.ts";
-import { ok } from "../../../src/core/base/index.ts";
+import { ok, Prng } from "../../../src/core/base/index.ts";
 import { noProgress } from "../../../src/core/broadcast/index.ts";
 import type { SnapshotRef } from "../../../src/core/committee/index.ts";
 import { encodeSnapshotList, snapshotRef } from "../../../src/core/mirror/index.ts";
 import { StorageError } from "../../../src/io/ports/index.ts";
+import type { Need } from "../../../src/io/storage/index.ts";
+import { draws } from "../../support/scope.ts";
 import { emptyStore, secondEpoch, silentLog } from "../../support/sync/second-epoch.ts";
 
 type Serve = (endpoint: unknown, params: SnapshotRef & { after?: number }) => Promise<unknown>;
@@ -24,7 +26,7 @@ type Serve = (endpoint: unknown, params: SnapshotRef & { after?: number }) => Pr
  * A host with two configured sources, in virtual time. It lacks either the snapshot of epoch 1, or the batches before
  * it. Its role only records what it is told about the sources.
  */
-async function hostOf(t: TestContext, lacks: "snapshot" | "history") {
+async function hostOf(t: TestContext, lacks: "snapshot" | "history", seed = 1) {
   const { genesis, newest, verifier, source, offer, batchesAfter } = await secondEpoch();
   const disk = new SimDisk(async () => undefined);
   const store = await emptyStore(lacks === "history" ? 0 : undefined, disk);
@@ -45,7 +47,9 @@ async function hostOf(t: TestContext, lacks: "snapshot" | "history") {
   const clock = { nowMs: () => 0, elapsedMs: () => scheduler.nowMs, after };
   const [fatal, error, advanceEpoch] = [t.mock.fn(), t.mock.fn(), t.mock.fn()];
   const ports = { clock, call } as SyncPorts;
-  const catchUp = new CatchUp({ ports, verifier, log: { ...silentLog, error }, seed: 1, fatal });
+  const checkRoom = t.mock.fn<(need: Need) => void>();
+  const log = { ...silentLog, error };
+  const catchUp = new CatchUp({ ports, verifier, log, seed, checkRoom, fatal });
   t.after(() => catchUp.stop());
   const blamed = new Set<string>();
   const commits = { progress: noProgress, executed: 0, take: () => ok({ kind: "empty" }) };
@@ -66,7 +70,7 @@ async function hostOf(t: TestContext, lacks: "snapshot" | "history") {
     await scheduler.run(scheduler.nowMs + ms, () => true);
     assert.deepEqual(fatal.mock.calls, []);
   };
-  return { disk, store, servers, honest, blamed, error, advanceEpoch, run };
+  return { disk, store, servers, honest, blamed, error, advanceEpoch, checkRoom, run };
 }
 
 const diskFull = () => Promise.reject(new StorageError("STORAGE_WRITE_FAILED", "the disk is full"));
@@ -105,6 +109,22 @@ for (const lacks of ["snapshot", "history"] as const)
     assert.ok(isDone());
   });
 
+for (const [lacks, hasPriority] of [
+  ["snapshot", true],
+  ["history", false],
+] as const)
+  test(`the ${lacks} is not written into the reserve of the disk`, async (t) => {
+    const { store, error, checkRoom, run } = await hostOf(t, lacks);
+    const writes = [t.mock.method(store.snapshots, "put"), t.mock.method(store.past, "store")];
+    checkRoom.mock.mockImplementation(() => assert.fail("no room"));
+    await run(30_000);
+    assert.deepEqual(
+      [...writes, error].map(({ mock }) => mock.callCount()),
+      [0, 0, 1],
+    );
+    assert.equal(checkRoom.mock.calls[0]?.arguments[0].hasPriority, hasPriority);
+  });
+
 test("old batches that every source has dropped hold up no joiner, and are fetched if they return", async (t) => {
   const { store, servers, honest, run } = await hostOf(t, "history");
   const gone = new ServerError("a", 410, "HISTORY_GONE", "dropped");
@@ -120,16 +140,18 @@ test("old batches that every source has dropped hold up no joiner, and are fetch
 });
 
 /** A snapshot of eight pieces. Its offer is not encoded, so the gate must be told to believe it. */
-function snapshotOf(epoch: number) {
-  const contents = Array.from({ length: 8 }, (_, i) => Buffer.alloc(200_000, `${epoch} ${i}`));
+function snapshotOf(epoch: number, pieceBytes = 200_000) {
+  const contents = Array.from({ length: 8 }, (_, i) => Buffer.alloc(pieceBytes, `${epoch} ${i}`));
   const pieces = contents.map((bytes) => snapshotRef(bytes));
   const list = encodeSnapshotList({ epoch, protocol: 1, pieces });
   const files = new Map([list, ...contents].map((bytes) => [snapshotRef(bytes).digest, bytes]));
   return { files, pieces, offer: { ...snapshotRef(list), epoch, commit: 1000 * epoch } };
 }
 
+type Snapshot = ReturnType<typeof snapshotOf>;
+
 /** Serves one snapshot after the other, each without its last piece. */
-function offeringInTurn(snapshots: ReturnType<typeof snapshotOf>[]): Serve {
+function offeringInTurn(snapshots: Snapshot[]): Serve {
   let turn = 0;
   return async (endpoint, { digest }) => {
     const { offer, files, pieces } = snapshots[turn % snapshots.length] ?? assert.fail();
@@ -150,7 +172,7 @@ function believeOffers(t: TestContext): void {
 test("a source that offers many snapshots occupies the space of the newest and one more", async (t) => {
   believeOffers(t);
   const { disk, store, servers, run } = await hostOf(t, "snapshot");
-  const snapshots = [1, 2, 3, 4, 5, 6].map(snapshotOf);
+  const snapshots = [1, 2, 3, 4, 5, 6].map((epoch) => snapshotOf(epoch));
   servers.a = offeringInTurn(snapshots);
   servers.b = () => Promise.reject(new Error("not reachable"));
   const put = t.mock.method(store.snapshots, "put");
@@ -161,32 +183,73 @@ test("a source that offers many snapshots occupies the space of the newest and o
   assert.ok(put.mock.callCount() > 8 * snapshots.length, `${put.mock.callCount()} files`);
 });
 
-for (const [filesMax, fetched] of [
-  [100, 9],
-  [12, undefined],
-] as const)
-  test(`with space for ${filesMax} pieces, a host gets a snapshot beside a source that offers others`, async (t) => {
-    believeOffers(t);
-    const { disk, store, servers, run } = await hostOf(t, "snapshot");
-    // With enough space, not even a newer snapshot displaces the pieces of the honest source.
-    const honest = snapshotOf(fetched === undefined ? 9 : 2);
-    let count = 0;
-    servers.a = offeringInTurn([1, 3, 4, 5].map(snapshotOf));
-    servers.b = async (endpoint, { digest }) => {
-      if (endpoint !== snapshotPieceEndpoint)
-        return endpoint === snapshotOfferEndpoint ? honest.offer : [];
-      count++;
-      return honest.files.get(digest);
-    };
+/** Serves a snapshot, and refuses the pieces at these places. */
+function serving({ offer, files, pieces }: Snapshot, withheld: readonly number[] = []): Serve {
+  return async (endpoint, { digest }) => {
+    if (endpoint !== snapshotPieceEndpoint) return endpoint === snapshotOfferEndpoint ? offer : [];
+    const content = files.get(digest);
+    if (content !== undefined && withheld.every((i) => pieces[i]?.digest !== digest))
+      return content;
+    throw new ServerError("a", 404, "NOT_FOUND", "no such piece");
+  };
+}
+
+test("with enough space, a newer snapshot does not displace the pieces of an honest source", async (t) => {
+  believeOffers(t);
+  const { store, servers, run } = await hostOf(t, "snapshot");
+  const honest = t.mock.fn(serving(snapshotOf(2)));
+  servers.a = offeringInTurn([1, 3, 4, 5].map((epoch) => snapshotOf(epoch)));
+  servers.b = honest;
+  await run(600_000);
+  assert.equal(unfinishedTransfer(store.state)?.epoch, 2);
+  const requests = honest.mock.calls.filter((call) => call.arguments[0] === snapshotPieceEndpoint);
+  assert.equal(requests.length, 9);
+});
+
+test("a disk with room for the newest snapshot gets it, whatever another source offers and withholds", async (t) => {
+  believeOffers(t);
+  const snapshots = [1, 2, 3, 4].map((epoch) => snapshotOf(epoch, 2000));
+  const newest = snapshots.at(-1) ?? assert.fail();
+  for (let seed = 1; seed <= draws(12, 40, 300); seed++) {
+    const random = new Prng(seed);
+    const { disk, store, servers, run } = await hostOf(t, "snapshot", seed);
+    const filesMax = newest.files.size + random.below(8);
     const put = store.snapshots.put.bind(store.snapshots);
-    t.mock.method(store.snapshots, "put", async (...args: Parameters<typeof put>) => {
-      const names = await disk.readdir("/data/snapshots").catch(() => []);
-      return names.length < filesMax ? put(...args) : diskFull();
-    });
-    await run(600_000);
-    assert.equal(unfinishedTransfer(store.state)?.epoch, honest.offer.epoch);
-    if (fetched !== undefined) assert.equal(count, fetched);
-  });
+    let last: Promise<unknown> = Promise.resolve();
+    store.snapshots.put = (...args) => {
+      const written = last.then(async () => {
+        const names = await disk.readdir("/data/snapshots").catch(() => []);
+        return names.length < filesMax ? put(...args) : diskFull();
+      });
+      last = written.catch(() => undefined);
+      return written;
+    };
+    const faulty = (): Serve =>
+      serving(snapshots[random.below(4)] ?? assert.fail(), [
+        random.chance(0.7) ? 7 : random.below(8),
+      ]);
+    const [changeChance, honestFromS] = [random.below(3) ** 2 / 4, random.below(100)];
+    servers.a = faulty();
+    servers.b = () => Promise.reject(new Error("not reachable"));
+    for (let s = 0; s < honestFromS + 150 && !unfinishedTransfer(store.state); s += 2) {
+      if (random.chance(changeChance)) servers.a = faulty();
+      if (s >= honestFromS) servers.b = serving(newest);
+      await run(2000);
+    }
+    assert.notEqual(unfinishedTransfer(store.state), undefined, `seed ${seed}`);
+  }
+});
+
+test("a refused piece does not hide a false one", async (t) => {
+  believeOffers(t);
+  const { servers, blamed, run } = await hostOf(t, "snapshot");
+  const snapshot = snapshotOf(1, 2000);
+  snapshot.files.set(snapshot.pieces[1]?.digest ?? assert.fail(), new Uint8Array(2000));
+  servers.a = serving(snapshot, [0]);
+  servers.b = () => Promise.reject(new Error("not reachable"));
+  await run(10_000);
+  assert.deepEqual([...blamed], ["a"]);
+});
 
 test("a stored piece that cannot be read is fetched again", async (t) => {
   const { store, run } = await hostOf(t, "snapshot");

@@ -74,6 +74,15 @@ test("a log that cannot be opened is kept until the operator removes it, and the
   for (const index of [1, 2, end]) assert.equal((await store.batches.batch(index))?.index, index);
 });
 
+test("dropping the history frees the old batches, and a later backfill starts afresh", async () => {
+  const { disk, store, end, take, batchesAfter } = await gateOf();
+  await take(await batchesAfter(0));
+  await store.forget({ commit: end, epoch: 1 });
+  assert.deepEqual([store.batches.has(1), await disk.readdir("/data/history")], [false, []]);
+  const { past } = (await reopenHostStore(store, () => "guard")).store;
+  assert.equal(await past.prepare(), true);
+});
+
 test("padding in a response does not count as progress", async () => {
   const { gate, position, batchesAfter } = await gateOf();
   const [range] = (decode(await batchesAfter(0, 1)) as { value: Value }).value as [Value];

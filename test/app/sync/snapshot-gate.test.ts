@@ -4,7 +4,6 @@ import { constants } from "node:fs";
 import { test } from "node:test";
 import { SimDisk } from "../../../sim/kernel/disk.ts";
 import {
-  markFetching,
   readPieceList,
   removeOrphanedPieces,
   unfinishedTransfer,
@@ -99,10 +98,10 @@ test("a host that is behind keeps the pieces that it has fetched, and no other o
   const bytes = Buffer.from("a piece of an earlier snapshot");
   const orphan = { digest: sha256(bytes), bytes: bytes.length };
   await copy([snapshot]);
-  await gate.survey(snapshot, () => false);
+  await gate.keepOnly([snapshot]);
   await copy(pieces);
+  await gate.keepOnly([{ ...orphan, epoch: snapshot.epoch - 1, commit: 0 }]);
   await gate.put(orphan, bytes);
-  markFetching(store.state, { ...orphan, epoch: snapshot.epoch - 1 });
   const stored = () =>
     Promise.all([snapshot, defined(pieces[0], "a piece"), orphan].map((ref) => gate.has(ref)));
   await removeOrphanedPieces(store, { isBehind: true });

@@ -144,6 +144,17 @@ describe("a small disk", () => {
     assert.deepEqual((await readdir(directory)).sort(), ["log", "other", "removals"]);
   });
 
+  test("a snapshot may use most of the reserve, and old batches none of it", async (t) => {
+    const reserve = new DiskReserve((await smallDisk(t)).directory, assert.ifError);
+    for (const [hasPriority, bytes] of [
+      [false, 14 << 20],
+      [true, 31 << 19],
+    ] as const) {
+      reserve.checkRoom({ bytes, hasPriority });
+      assert.throws(() => reserve.checkRoom({ bytes: bytes + 1, hasPriority }), /is full/);
+    }
+  });
+
   test("a host keeps running while its log cannot be written, and logs again once it can", async (t) => {
     const net = await startNet({ writers: 1, readers: 0 });
     t.after(() => net.stop());

@@ -276,6 +276,7 @@ export class HostStore {
   /** Drops the history before an epoch. A quorum must store the state with which that epoch began. */
   async forget(cutoff: HistoryCutoff): Promise<void> {
     await dropHistory({ state: this.state, log: this.#log }, cutoff);
+    await this.past.remove();
   }
 
   /** Returns the open resources, for the store of another epoch. This object must not be used afterwards. */

@@ -24,11 +24,16 @@ import { HistoryGate } from "./history-gate.ts";
 import { SnapshotGate } from "./snapshot-gate.ts";
 import { type Contact, type SyncEpoch, sourcesOf, viewOf } from "./sync-epoch.ts";
 import type { SyncPorts } from "./sync-ports.ts";
-import { type GatedEpoch, performRequest, type RequestContext } from "./sync-request.ts";
+import {
+  type GatedEpoch,
+  performRequest,
+  type RequestContext,
+  RequestFailure,
+} from "./sync-request.ts";
 
 /** The longest delay of a timer. Only the idle timeout and the loop end a response. */
 const noDeadlineMs = 2 ** 31 - 1;
-/** Time until a snapshot or old batches are fetched again after the disk has refused them, milliseconds. */
+/** Time until old batches are fetched again after the disk has refused them, milliseconds. */
 const storeRetryMs = 60_000;
 /** A problem that repeats is logged once in this time, milliseconds, for at most this many sources. */
 const warnings = { everyMs: 60_000, sourcesMax: 256 };
@@ -39,12 +44,12 @@ interface CatchUpDeps {
   readonly log: Log;
   /** Orders the sources. */
   readonly seed: number;
+  /** Throws unless the disk has room for a download. */
+  readonly checkRoom: RequestContext["checkRoom"];
   /** Terminates the host after a bug, or after a storage error that is not about snapshots or old batches. */
   readonly fatal: (error: unknown) => void;
 }
 
-/** A request has failed before its response could be judged. */
-class RequestFailure extends Error {}
 /** The disk has refused a snapshot or old batches. The host can go on without them. */
 class StoreFailure extends Error {}
 
@@ -65,8 +70,6 @@ export class CatchUp {
   readonly #warnedMs = new BoundedMap<string, number>(warnings.sourcesMax, "oldest");
   #cancelWake: (() => void) | undefined;
   #historyFailedMs = Number.NEGATIVE_INFINITY;
-  /** When the disk last refused a snapshot, and that snapshot's last batch. */
-  #snapshotFailure = { atMs: Number.NEGATIVE_INFINITY, commit: 0 };
   #isStepping = false;
   #isStopped = false;
 
@@ -181,21 +184,18 @@ export class CatchUp {
     if (outcome !== undefined) this.#push({ type: "outcome", id, outcome });
   }
 
-  /** A disk that has just refused a download would refuse it again. A newer snapshot takes the space of older ones. */
+  /** A disk that has just refused old batches would refuse them again. */
   async #fetch(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
     const sinceMs = this.#deps.ports.clock.elapsedMs() - storeRetryMs;
-    if (item.kind === "history" && this.#historyFailedMs > sinceMs)
-      return ok({ kind: "discarded" });
-    const { atMs, commit } = this.#snapshotFailure;
-    const isPaused = item.kind === "list" && atMs > sinceMs && item.snapshot.commit <= commit;
-    return isPaused ? ok({ kind: "empty" }) : performRequest(item, context);
+    const isPaused = item.kind === "history" && this.#historyFailedMs > sinceMs;
+    return isPaused ? ok({ kind: "discarded" }) : performRequest(item, context);
   }
 
   #contextOf(
     { id, source }: SyncRequest,
     { epoch, signal }: { readonly epoch: GatedEpoch; readonly signal: AbortSignal },
   ): RequestContext {
-    const { ports, verifier, log } = this.#deps;
+    const { ports, verifier, log, checkRoom } = this.#deps;
     const { committee, configured } = this.#current?.sources ?? {};
     const isKnown = [committee, configured].some((urls) => urls?.includes(source));
     const options = {
@@ -209,6 +209,7 @@ export class CatchUp {
       epoch,
       verifier,
       log,
+      checkRoom,
       get: (endpoint, params, waitS = 0) =>
         ports
           .call(source, endpoint, params, {
@@ -279,9 +280,7 @@ export class CatchUp {
 
   #onStoreFailure(item: SyncItem, { cause }: StoreFailure): Outcome {
     const { ports, log } = this.#deps;
-    const atMs = ports.clock.elapsedMs();
-    if ("snapshot" in item) this.#snapshotFailure = { atMs, commit: item.snapshot.commit };
-    else this.#historyFailedMs = atMs;
+    if (item.kind === "history") this.#historyFailedMs = ports.clock.elapsedMs();
     const what = "snapshot" in item ? "the snapshot" : "old batches";
     if (this.#mayWarn(what)) log.error({ reason: String(cause) }, `cannot store ${what}`);
     return { kind: "discarded" };

@@ -32,9 +32,10 @@ export class SnapshotGate {
     return ok({ kind: "offer", snapshot: { ...offer.value, commit } });
   }
 
-  /** Removes the pieces of all fetched snapshots except these and the newest. The download goes on if that fails. */
-  keepOnly(retained: readonly SnapshotRef[]): Promise<void> {
-    return removeOrphanedPieces(this.#store, { isBehind: true, retained }).catch(() => undefined);
+  /** Removes the pieces of all fetched snapshots except these, and the newest that was ever among them. */
+  async keepOnly(retained: readonly OfferedSnapshot[]): Promise<void> {
+    for (const snapshot of retained) markFetching(this.#store.state, snapshot);
+    await removeOrphanedPieces(this.#store, { isBehind: true, retained });
   }
 
   /**
@@ -68,7 +69,6 @@ export class SnapshotGate {
       return fail("OTHER_EPOCH", "the list of pieces is of another epoch");
     // Without its list, the pieces would count as orphans after a power cut.
     await this.#store.snapshots.sync();
-    markFetching(this.#store.state, snapshot);
     const { pieces } = list.value;
     const missing: SnapshotRef[] = [];
     for (const piece of pieces) if (isStopped() || !(await this.has(piece))) missing.push(piece);

@@ -4,6 +4,7 @@ import type { SnapshotRef } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { readGroup } from "../../../core/split/index.ts";
 import type { OfferedSnapshot, Outcome, SyncItem } from "../../../core/sync/index.ts";
+import type { Need } from "../../../io/storage/index.ts";
 import {
   commitsEndpoint,
   type Endpoint,
@@ -22,6 +23,9 @@ const waitS = 20;
 /** Pieces of a snapshot that one source is asked for at once. */
 const concurrentPieces = 6;
 
+/** A request has failed before its response could be judged. */
+export class RequestFailure extends Error {}
+
 /** An open epoch with the gates that only catching up uses. */
 export interface GatedEpoch extends SyncEpoch {
   readonly history: HistoryGate;
@@ -35,6 +39,8 @@ export interface RequestContext {
   readonly epoch: GatedEpoch;
   readonly verifier: Verifier;
   readonly log: Log;
+  /** Throws unless the disk has room for a download. */
+  readonly checkRoom: (need: Need) => void;
   /** Sends a request to the source. `waitS`: how long the source may hold it. */
   get<Params, Reply>(
     endpoint: Endpoint<Params, Reply>,
@@ -116,7 +122,13 @@ async function fetchList(
   context: RequestContext,
 ): Promise<Result<Outcome>> {
   const { withStore, log } = context;
-  await withStore(({ snapshots }) => snapshots.keepOnly([snapshot, ...retained]));
+  await withStore(({ snapshots }) =>
+    snapshots
+      .keepOnly(retained)
+      .catch((error: unknown) =>
+        log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
+      ),
+  );
   if (!(await withStore(({ snapshots }) => snapshots.has(snapshot)))) {
     const stored = await fetchPiece(snapshot, context);
     if (!stored.ok) return stored;
@@ -133,10 +145,13 @@ async function fetchList(
 
 async function fetchPiece(
   { digest, bytes }: SnapshotRef,
-  { get, withStore }: RequestContext,
+  { get, withStore, checkRoom }: RequestContext,
 ): Promise<Result<void>> {
   const content = await get(snapshotPieceEndpoint, { digest, bytes });
-  return withStore(({ snapshots }) => snapshots.put({ digest, bytes }, content));
+  return withStore(async ({ snapshots }) => {
+    checkRoom({ bytes, hasPriority: true });
+    return snapshots.put({ digest, bytes }, content);
+  });
 }
 
 /** Fetches pieces until one fails. Those that are arriving by then are still stored. */
@@ -156,9 +171,13 @@ async function fetchPieces(
   const workers = Array.from({ length: concurrentPieces }, () =>
     work().finally(() => queue.splice(0)),
   );
-  await Promise.allSettled(workers);
-  const failed = (await Promise.all(workers)).find((result) => !result.ok);
-  return failed ?? ok({ kind: "new", bytes: pieces.reduce((sum, { bytes }) => sum + bytes, 0) });
+  const settled = await Promise.allSettled(workers);
+  // A refused request must hide neither an error of this host nor a false piece.
+  for (const one of settled)
+    if (one.status === "rejected" && !(one.reason instanceof RequestFailure)) throw one.reason;
+  for (const one of settled) if (one.status === "fulfilled" && !one.value.ok) return one.value;
+  await Promise.all(workers);
+  return ok({ kind: "new", bytes: pieces.reduce((sum, { bytes }) => sum + bytes, 0) });
 }
 
 function install(snapshot: OfferedSnapshot, context: RequestContext): Promise<Result<Outcome>> {
@@ -184,10 +203,13 @@ async function fetchSplits({ get, whenOpen, verifier }: RequestContext): Promise
 
 async function fetchHistory(
   bytes: number,
-  { epoch, get, withStore }: RequestContext,
+  { epoch, get, withStore, checkRoom }: RequestContext,
 ): Promise<Result<Outcome>> {
   const position = epoch.history.position();
   if (position === undefined) return ok({ kind: "overtaken" });
   const wire = await get(commitsEndpoint, { ...position, wait: 0, bytes });
-  return withStore(({ history }) => history.take(wire, position));
+  return withStore(async ({ history }) => {
+    checkRoom({ bytes: Math.min(wire.length, bytes), hasPriority: false });
+    return history.take(wire, position);
+  });
 }

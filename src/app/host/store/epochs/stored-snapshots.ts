@@ -188,7 +188,8 @@ export function removeOrphanedPieces(
 
 /** Records which snapshot the host is fetching, so that its pieces survive a restart. An older offer displaces none. */
 export function markFetching(state: StateStore, snapshot: EpochSnapshot): void {
-  if (snapshot.epoch < (readSnapshotRef(state, logKeys.fetching)?.epoch ?? 0)) return;
+  const marked = readSnapshotRef(state, logKeys.fetching);
+  if (snapshot.epoch < (marked?.epoch ?? 0) || snapshot.digest === marked?.digest) return;
   state.write([[logKeys.fetching, encodeSnapshotRef(snapshot)]]);
 }
 

@@ -147,9 +147,22 @@ export class PastBatches {
     state.write([[logKeys.pastEnd, undefined]]);
   }
 
+  /** Frees the space of all batches. The state must no longer refer to them. */
+  async remove(): Promise<void> {
+    const names = await listIfPresent(this.#directory, this.#files);
+    if (names.length === 0) return;
+    this.#state.write([[logKeys.pastEnd, undefined]]);
+    await this.#state.flushed();
+    await this.close();
+    // After a crash, the remaining segments must be a valid log.
+    for (const name of names.toSorted().reverse())
+      await this.#files.unlink(join(this.#directory, name));
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     const log = await this.#log?.catch(() => undefined);
+    this.#log = undefined;
     await log?.close();
   }
 }
