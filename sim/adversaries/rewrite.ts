@@ -1,5 +1,6 @@
-import { limits, type Prng } from "../../src/core/base/index.ts";
+import { concatBytes, equalBytes, fromHex, limits, type Prng } from "../../src/core/base/index.ts";
 import { decode, encode, type Value } from "../../src/core/codec/index.ts";
+import { sha256 } from "../../src/core/crypto/index.ts";
 import { forgedSignature } from "../kernel/crypto.ts";
 
 /** Boundary values of numeric fields. */
@@ -24,6 +25,22 @@ function resigned(line: string): string {
     const head = Buffer.from(base64, "base64").subarray(0, -forgedSignature.length);
     return Buffer.concat([head, forgedSignature]).toString("base64");
   });
+}
+
+/** Replaces the digest of a byte string, and a length beside it, by those of another, at any depth. */
+function rebound(value: Value, [old, next]: readonly [Uint8Array, Uint8Array]): Value {
+  const digest = fromHex(sha256(old));
+  const isDigest = (one: Value): boolean => one instanceof Uint8Array && equalBytes(one, digest);
+  const replace = (one: Value): Value => {
+    if (isDigest(one)) return fromHex(sha256(next));
+    if (Array.isArray(one))
+      return one.map((item, i) =>
+        item === old.length && isDigest(one[i - 1] ?? null) ? next.length : replace(item),
+      );
+    const inner = one instanceof Uint8Array ? decode(one) : undefined;
+    return inner?.ok && Array.isArray(inner.value) ? encode(replace(inner.value)) : one;
+  };
+  return replace(value);
 }
 
 /**
@@ -75,12 +92,22 @@ export class Rewriter {
       other instanceof Uint8Array && other.length === forgedSignature.length
         ? forgedSignature
         : other;
-    return items.map((other, i) => (i === at ? this.#value(item) : resign(other)));
+    const altered = this.#value(item);
+    // So does a header that names the digest of a payload.
+    const rebind = (other: Value): Value =>
+      item instanceof Uint8Array && altered instanceof Uint8Array
+        ? rebound(other, [item, altered])
+        : other;
+    return items.map((other, i) => (i === at ? altered : rebind(resign(other))));
   }
 
   #bytes(bytes: Uint8Array): Uint8Array {
-    const inner = decode(bytes);
-    if (inner.ok && Array.isArray(inner.value)) return encode(this.#list(inner.value));
+    // A frame may begin with one byte that marks its type.
+    for (const start of bytes.length > 64 ? [0, 1] : [0]) {
+      const inner = decode(bytes.subarray(start));
+      if (inner.ok && Array.isArray(inner.value))
+        return concatBytes([bytes.subarray(0, start), encode(this.#list(inner.value))]);
+    }
     const seen = this.#seen.get(bytes.length) ?? [];
     if (bytes.length === 32 || bytes.length === 64)
       this.#seen.set(bytes.length, [bytes, ...seen].slice(0, rememberedMax));

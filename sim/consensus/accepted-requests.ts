@@ -31,7 +31,7 @@ export class AcceptedRequests {
   get lost(): string | undefined {
     const lost = this.#accepted.find(
       ({ digest, writer, incarnation }) =>
-        writer.incarnation === incarnation && !this.#ordered.has(digest),
+        writer.isHonest && writer.incarnation === incarnation && !this.#ordered.has(digest),
     );
     return (
       lost && `${lost.writer.id} accepted a message of kind ${lost.kind} that is never ordered`

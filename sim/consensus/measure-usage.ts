@@ -6,13 +6,12 @@ import type { World } from "./world.ts";
 
 /** Starts to measure the honest hosts of a world with one committee. */
 export function measureUsage(world: World, { bulkBytes }: Stress, fail: Fail<UsageCheck>): Usage {
-  const { scheduler, links, http, plan } = world;
+  const { scheduler, http, plan } = world;
   // Each Byzantine writer may fill two messages in every round that hosts keep, and each writer its quota of suspended ones.
   const rounds = limits.gcRounds + limits.roundsAheadMax;
   const byzantineBytes = plan.corrupt.size * 2 * rounds * limits.payloadBytesMax;
   const usage = new Usage({
     scheduler,
-    lines: links.lines,
     http,
     hosts: () => world.hosts,
     peers: plan.n - 1,

@@ -287,7 +287,7 @@ function basePlanOf(seed: number, options: PlanOptions): Plan {
   const isByzantineOnly = corrupt.size > 0 && extraRandom.chance(0.25);
   const drawnReaders = random.below(3);
   const readers = options.readers ?? drawnReaders;
-  const liars = drawLiars(random, readers);
+  const liars = drawLiars(random, readers, options);
   const drawnKinds = faultKinds.filter(() => random.chance(0.3) && !isByzantineOnly);
   const enabled = new Set(drawnKinds.filter((kind) => !options.off?.includes(kind)));
   const isLarge = n > 7;
@@ -365,10 +365,12 @@ function withRelayAdversary(names: string, random: Prng, { adversary }: PlanOpti
   return adversary === undefined && random.chance(0.5) ? `${names}+gatekeeper` : names;
 }
 
-function drawLiars(random: Prng, readers: number): Map<number, string> {
+function drawLiars(random: Prng, readers: number, { fault }: PlanOptions): Map<number, string> {
   const liars = new Map<number, string>();
   for (let i = 0; i < readers; i++)
     if (random.chance(0.3)) liars.set(i, pick(random, Object.keys(lies)));
+  // The checks skip a liar, so a fault of its disk would test nothing.
+  for (const i of liars.keys()) if (fault?.host === `r${i}`) liars.delete(i);
   return liars;
 }
 

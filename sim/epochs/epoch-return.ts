@@ -29,7 +29,7 @@ const linkCopiesMax = 2;
 const overheadBytes = 300_000;
 /** A writer of the DAG also gets the blocks of the last rounds over its links, some of them twice. Bytes for each of f. */
 const lastRoundsBytes = 1_000_000;
-/** The last commits of an idle network have no certificate yet. */
+/** The last commits of an idle network have no certificate yet. They must not have messages. */
 const uncertifiedMax = 8;
 /** Without hints, a returning host may wait until its lease is stale, milliseconds. */
 const noticeMs = { hinted: 45_000, unhinted: 200_000 };
@@ -114,8 +114,9 @@ function isDagWriter({ newest: { network } }: EpochWorld, { name }: EpochHost): 
   );
 }
 
-function positionOf({ machine, head }: EpochHost): { commit: number; size: number } {
-  return { commit: machine?.state.commit.index ?? 0, size: head?.due.size ?? 0 };
+function positionOf({ machine, head }: EpochHost): Record<"commit" | "messages" | "size", number> {
+  const { commit, messages = 0 } = machine?.state ?? {};
+  return { commit: commit?.index ?? 0, messages, size: head?.due.size ?? 0 };
 }
 
 function isCurrent(
@@ -123,10 +124,14 @@ function isCurrent(
   host: EpochHost,
   goal: ReturnType<typeof positionOf>,
 ): boolean {
-  const { commit, size } = positionOf(host);
+  const { commit, messages, size } = positionOf(host);
   const { epoch, network } = world.newest;
   const isMember = network.writers.some(({ name }) => name === host.name);
   const isCertified =
     host.epoch === epoch && size >= goal.size && commit >= goal.commit - uncertifiedMax;
-  return isCertified && (!isMember || host.writer?.vitals.isSigning === true);
+  return (
+    isCertified &&
+    messages >= goal.messages &&
+    (!isMember || host.writer?.vitals.isSigning === true)
+  );
 }

@@ -392,8 +392,8 @@ class EpochRun {
     const host = this.#pick(
       world.hosts.filter((one) => one.isUp && one.isHonest && !isNeeded(one)),
     );
-    if (host === undefined) return;
     for (const { disk } of world.hosts) disk.heal();
+    if (host === undefined) return;
     const [rate, isOwnLine] = [this.#random.chance(0.5) ? 64 : 128, this.#random.chance(0.7)];
     this.drawn.add(`a ${isMember(host) ? "writer" : "follower"} returns over a slow line`);
     const meanwhile = (): Promise<void> => this.#goOnWithout();

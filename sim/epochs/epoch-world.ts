@@ -146,7 +146,6 @@ export class EpochWorld implements EpochWorldContext {
     this.genesis = network.value;
     this.usage = new Usage({
       scheduler: this.scheduler,
-      lines: this.lines,
       http: this.http,
       hosts: () => this.hosts,
       peers: founders + 2,

@@ -1,10 +1,9 @@
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { defined } from "../../src/core/base/index.ts";
+import { assert, defined } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import type { Fail } from "./checks.ts";
 import type { HttpReply, SimHttp } from "./http.ts";
-import type { Lines } from "./lines.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 /** Smaller frames and responses are only counted. */
@@ -50,7 +49,6 @@ interface MeteredHost {
 
 interface MeteredWorld {
   readonly scheduler: Scheduler;
-  readonly lines: Lines;
   readonly http: SimHttp;
   hosts(): readonly MeteredHost[];
   /** The other writers of a committee. */
@@ -93,8 +91,9 @@ class Meter {
     this.host = host;
   }
 
-  /** Returns a copy that only the host refers to. */
+  /** Counts an input. Returns a copy that only the host refers to. */
   track(input: Uint8Array, isHonest: boolean): Uint8Array {
+    if (isHonest) this.window.bytes += input.length;
     if (input.length < largeBytes) return input;
     const memory = new Uint8Array(input).buffer;
     this.inputs.push({ memory: new WeakRef(memory), bytes: input.length, isHonest });
@@ -249,9 +248,8 @@ export class Usage {
 
   #endWindow(meter: Meter): void {
     const { id, incarnation, signatureChecks, machine } = meter.host;
-    const bytes = this.#world.lines.receivedBytes(id, (from) => this.#isHonest(from));
     const items = (machine?.state.commit.index ?? 0) + meter.responses.size;
-    const next = { incarnation, checks: signatureChecks, frames: 0, bytes, requests: 0, items };
+    const next = { incarnation, checks: signatureChecks, frames: 0, bytes: 0, requests: 0, items };
     // A restart checks the whole log again.
     if (incarnation === meter.window.incarnation) this.#checkWork(meter, next);
     meter.window = next;
@@ -264,8 +262,7 @@ export class Usage {
   #checkWork({ host: { id }, window }: Meter, next: Meter["window"]): void {
     const done = next.checks - window.checks;
     const inputs =
-      checks.perFrame * window.frames +
-      Math.min(1_000_000, next.bytes - window.bytes) / checks.bytesPerCheck;
+      checks.perFrame * window.frames + Math.min(1_000_000, window.bytes) / checks.bytesPerCheck;
     const detail = `${id} checked ${done} signatures for ${window.frames} frames`;
     this.#judge("checks", done / (checks.free + inputs), detail);
     const most = requests.free + requests.perItem * Math.max(0, next.items - window.items);
@@ -273,6 +270,7 @@ export class Usage {
   }
 
   #judge(kind: keyof UsagePeaks, share: number, detail: string): void {
+    assert(kind === "heap" || share >= 0, "a figure and its bound are not negative");
     this.peaks[kind] = Math.max(this.peaks[kind], share);
     if (share > 1) this.#world.fail(`U-${kind}`, `${detail}, ${share.toFixed(1)} times its bound`);
   }
