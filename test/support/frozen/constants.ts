@@ -70,9 +70,10 @@ async function snapshotNames(sourceDirectory: string, newestProtocol: number): P
   const range = ({ start, end }: { start: string; end: string }) =>
     stored.filter(([key]) => key >= start && key < end);
   const nothing = async (): Promise<void> => undefined;
+  const whileCreating = <T>(create: () => Promise<T>): Promise<T> => create();
   const stores = {
     state: { write: nothing, flushed: nothing },
-    snapshots: { put: nothing, sync: nothing, removeScratch: nothing },
+    snapshots: { put: nothing, sync: nothing, removeScratch: nothing, whileCreating },
   } as unknown as storedSnapshots.SnapshotStores;
   const names: Record<string, string> = {};
   for (let protocol = 1; protocol <= newestProtocol; protocol++) {
