@@ -277,6 +277,12 @@ export class SimDisk implements FileSystem {
     return true;
   }
 
+  /** The size of all files in a directory. */
+  bytesIn(directory: string): number {
+    const files = [...this.#files].filter(([path]) => path.startsWith(`${directory}/`));
+    return files.reduce((sum, [, { size }]) => sum + size, 0);
+  }
+
   /** Copies everything that is durable. */
   backup(): ReadonlyMap<string, Buffer> {
     return new Map(

@@ -79,9 +79,9 @@ export class SimSync {
     const call = http.clientOf(id);
     this.ports = { clock, call: (...args) => call(...args).finally(whenAwake) };
     // A simulated disk has no size.
-    const checkRoom = (): void => undefined;
+    const room = (): number => Number.POSITIVE_INFINITY;
     const { ports } = this;
-    this.catchUp = new CatchUp({ ports, verifier, log: silentLog, seed, checkRoom, fatal });
+    this.catchUp = new CatchUp({ ports, verifier, log: silentLog, seed, room, fatal });
     this.#gateway = new SimGateway(process);
     const server: HttpServer = (request) => this.#gateway.respond(request);
     http.listen(id, wrapServer?.(server) ?? server);

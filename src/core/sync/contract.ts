@@ -58,24 +58,21 @@ export interface OfferedSnapshot extends SnapshotRef {
   readonly commit: number;
 }
 
+/** The snapshot that a request is about. It shares the disk with the others that are `offered`, and is one of them. */
+export interface SnapshotChoice {
+  readonly snapshot: OfferedSnapshot;
+  readonly offered: readonly OfferedSnapshot[];
+}
+
 /** What a host can request. A source should end a response once it has `bytesMax` bytes. */
 export type SyncItem =
   | { readonly kind: "hops" }
   | { readonly kind: "batches"; readonly bytesMax: number }
   | { readonly kind: "offer" }
-  /** The host first removes the pieces of all fetched snapshots except the newest and `retained`, which include this one. */
-  | {
-      readonly kind: "list";
-      readonly snapshot: OfferedSnapshot;
-      readonly retained: readonly OfferedSnapshot[];
-    }
-  | {
-      readonly kind: "pieces";
-      readonly snapshot: OfferedSnapshot;
-      readonly pieces: readonly SnapshotRef[];
-    }
+  | ({ readonly kind: "list" } & SnapshotChoice)
+  | ({ readonly kind: "pieces"; readonly pieces: readonly SnapshotRef[] } & SnapshotChoice)
   /** Needs no source: all pieces are stored. */
-  | { readonly kind: "install"; readonly snapshot: OfferedSnapshot }
+  | ({ readonly kind: "install" } & SnapshotChoice)
   | { readonly kind: "splits" }
   | { readonly kind: "history"; readonly bytesMax: number }
   | { readonly kind: "poll"; readonly mode: SourceRequest["mode"]; readonly bytesMax: number };

@@ -10,6 +10,7 @@
 export type {
   OfferedSnapshot,
   Outcome,
+  SnapshotChoice,
   SyncEffect,
   SyncInput,
   SyncItem,

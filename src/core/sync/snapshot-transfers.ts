@@ -1,13 +1,12 @@
 import type { Digest } from "../base/index.ts";
 import type { SnapshotRef } from "../committee/index.ts";
-import type { OfferedSnapshot, Outcome, SyncRequest, TransferProgress } from "./contract.ts";
-import type { Pace } from "./pace.ts";
-
-/**
- * After the disk has refused a snapshot: how long that one waits, and how long the host fetches and keeps no other than the
- * newest, milliseconds.
- */
-const refusalMs = { pause: 60_000, shortage: 600_000 };
+import type {
+  OfferedSnapshot,
+  Outcome,
+  SnapshotChoice,
+  SyncRequest,
+  TransferProgress,
+} from "./contract.ts";
 
 interface Transfer {
   readonly snapshot: OfferedSnapshot;
@@ -26,9 +25,7 @@ export class SnapshotTransfers {
   /** Bound: the snapshots of those offers, and the newest one; see {@link retain}. */
   readonly #transfers = new Map<Digest, Transfer>();
   /** Piece → the request that asked for it last. Bound: the pieces of the open requests. */
-  readonly #open = new Map<Digest, { readonly id: number; readonly sinceMs: number }>();
-  /** When the disk last refused a snapshot, and that snapshot's last batch. */
-  #refusal = { atMs: Number.NEGATIVE_INFINITY, commit: 0 };
+  readonly #open = new Map<Digest, number>();
 
   /** Progress of the newest snapshot; `undefined` if none is being fetched. */
   get progress(): TransferProgress | undefined {
@@ -45,32 +42,21 @@ export class SnapshotTransfers {
     return this.#transfers.get(digest)?.missing.size;
   }
 
-  /** The snapshots that may occupy the disk, the newest first. */
-  retained(nowMs: number): readonly OfferedSnapshot[] {
-    const fetched = [...this.#transfers.values()].map(({ snapshot }) => snapshot);
-    const all = new Map([...fetched, ...this.#offers.values()].map((one) => [one.digest, one]));
-    const sorted = [...all.values()].sort((a, b) => b.epoch - a.epoch);
-    return nowMs < this.#refusal.atMs + refusalMs.shortage ? sorted.slice(0, 1) : sorted;
-  }
-
-  /** Whether the host may write this snapshot to its disk. A newer one than was refused takes the space of older ones. */
-  mayStore({ digest, commit }: OfferedSnapshot, nowMs: number): boolean {
-    const isPaused = nowMs < this.#refusal.atMs + refusalMs.pause && commit <= this.#refusal.commit;
-    return !isPaused && this.retained(nowMs).some((one) => one.digest === digest);
+  choiceOf(snapshot: OfferedSnapshot): SnapshotChoice {
+    const fetched = [...this.#transfers.values()].map((transfer) => transfer.snapshot);
+    const all = [snapshot, ...fetched, ...this.#offers.values()];
+    return { snapshot, offered: [...new Map(all.map((one) => [one.digest, one])).values()] };
   }
 
   /** Takes the outcome of any request of a visit. */
-  onOutcome({ source, item }: SyncRequest, outcome: Outcome, nowMs: number): void {
-    if ("snapshot" in item && outcome.kind === "discarded") {
-      this.#refusal = { atMs: nowMs, commit: item.snapshot.commit };
-      // The next download begins with a request for the list, which frees the space of all others.
-      this.#transfers.clear();
-    } else if (outcome.kind === "offer") {
+  onOutcome({ source, item }: SyncRequest, outcome: Outcome): void {
+    if (outcome.kind === "offer") {
       this.#offers.delete(source);
       this.#offers.set(source, outcome.snapshot);
     } else if (item.kind === "list" && outcome.kind === "list") this.#begin(item.snapshot, outcome);
-    // If a piece has been lost meanwhile, the next visit reads the list again.
-    else if (item.kind === "install") this.#transfers.delete(item.snapshot.digest);
+    // Pieces may have been lost or removed, so the next visit reads the list again.
+    else if ("snapshot" in item && (item.kind === "install" || outcome.kind === "discarded"))
+      this.#transfers.delete(item.snapshot.digest);
   }
 
   #begin(snapshot: OfferedSnapshot, { missing, total }: Extract<Outcome, { kind: "list" }>): void {
@@ -102,21 +88,17 @@ export class SnapshotTransfers {
   }
 
   /**
-   * Assigns the pieces for one response to a request. Pieces that another request has are taken only if there are no
-   * others, and that request is overdue.
+   * Assigns the pieces for one response to a request. It takes those of other requests if no others are left, so no source
+   * can keep a visit from fetching.
    */
   assign(
     { digest }: SnapshotRef,
-    { id, pace, nowMs }: { readonly id: number; readonly pace: Pace; readonly nowMs: number },
+    { id, bytesMax }: { readonly id: number; readonly bytesMax: number },
   ): readonly SnapshotRef[] {
     const missing = this.#transfers.get(digest)?.missing ?? new Map<Digest, SnapshotRef>();
-    const sinceMs = (piece: SnapshotRef): number | undefined =>
-      this.#open.get(piece.digest)?.sinceMs;
-    const free = fill(missing.values(), pace.bytesMax, (piece) => sinceMs(piece) === undefined);
-    const isOverdue = (piece: SnapshotRef): boolean =>
-      nowMs >= (sinceMs(piece) ?? nowMs) + pace.hedgeMs;
-    const pieces = free.length > 0 ? free : fill(missing.values(), pace.bytesMax, isOverdue);
-    for (const piece of pieces) this.#open.set(piece.digest, { id, sinceMs: nowMs });
+    const free = fill(missing.values(), bytesMax, (piece) => !this.#open.has(piece.digest));
+    const pieces = free.length > 0 ? free : fill(missing.values(), bytesMax, () => true);
+    for (const piece of pieces) this.#open.set(piece.digest, id);
     return pieces;
   }
 
@@ -127,7 +109,7 @@ export class SnapshotTransfers {
 
   /** Frees the pieces that a request has not delivered. */
   release(id: number): void {
-    for (const [digest, open] of this.#open) if (open.id === id) this.#open.delete(digest);
+    for (const [digest, owner] of this.#open) if (owner === id) this.#open.delete(digest);
   }
 }
 

@@ -311,7 +311,6 @@ export class SyncLoop {
   #advance(visit: Visit, now: Now): void {
     const item = nextItem(visit, {
       id: this.#nextId,
-      nowMs: now.nowMs,
       position: now.position,
       standing: this.#standingOf(now),
       isReplayOverdue: this.#standing.isReplayOverdue(now.nowMs),
@@ -353,7 +352,7 @@ export class SyncLoop {
     this.#transfers.release(id);
     this.#measure(request, outcome, now);
     if ("broadcast" in owner) return this.#onPollOutcome(request, outcome, now);
-    this.#transfers.onOutcome(request, outcome, now.nowMs);
+    this.#transfers.onOutcome(request, outcome);
     this.#retainTransfers(now);
     owner.visit.outcomes.set(item.kind, outcome);
     this.#advance(owner.visit, now);

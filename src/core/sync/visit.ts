@@ -31,7 +31,6 @@ export interface Visit {
 export interface VisitContext {
   /** The id that the request will have. */
   readonly id: number;
-  readonly nowMs: number;
   readonly position: SyncPosition;
   readonly standing: Standing;
   readonly isReplayOverdue: boolean;
@@ -125,17 +124,14 @@ function snapshotItem(
 ): SyncItem | undefined {
   const snapshot = offerOf(visit);
   if (snapshot === undefined || !wantsSnapshotAt(snapshot.commit, visit, context)) return undefined;
-  const { transfers, nowMs } = context;
-  if (!transfers.mayStore(snapshot, nowMs)) return undefined;
+  const { transfers, id } = context;
+  const choice = transfers.choiceOf(snapshot);
   const missing = transfers.missingCount(snapshot);
-  if (kind === "list")
-    return missing === undefined
-      ? { kind, snapshot, retained: transfers.retained(nowMs) }
-      : undefined;
+  if (kind === "list") return missing === undefined ? { kind, ...choice } : undefined;
   if (kind === "install")
-    return missing === 0 && !context.isInstalling ? { kind, snapshot } : undefined;
-  const pieces = transfers.assign(snapshot, { ...context, pace: context.paceOf(kind) });
-  return pieces.length > 0 ? { kind, snapshot, pieces } : undefined;
+    return missing === 0 && !context.isInstalling ? { kind, ...choice } : undefined;
+  const pieces = transfers.assign(snapshot, { id, bytesMax: context.paceOf(kind).bytesMax });
+  return pieces.length > 0 ? { kind, ...choice, pieces } : undefined;
 }
 
 /** A host that does not advance may be in a group that has split. A useless response only makes it look earlier. */

@@ -62,12 +62,9 @@ export class DiskReserve {
     if (freeBytes < ballastBytes) await rm(this.#path("gc"), { force: true });
   }
 
-  /** Throws DISK_FULL if a download would take the space that the write-ahead log and the state need. */
-  checkRoom(need: Need): void {
-    if (need.bytes > roomIn(this.#directory, need))
-      throw new DiskFullError(
-        `the disk of ${this.#directory} is full; add space, or free some: smalti gc`,
-      );
+  /** The bytes that a download may use. The write-ahead log and the state need the rest. */
+  roomBytes(need: Pick<Need, "hasPriority">): number {
+    return roomIn(this.#directory, need);
   }
 
   #path(purpose: (typeof purposes)[number]): string {

@@ -15,11 +15,10 @@
 export type { BlobStoreOptions } from "./blob-options.ts";
 export type { FileBlobStore } from "./blob-store.ts";
 export { refuseUnmountedBlobs } from "./blob-volumes.ts";
-export type { Need } from "./disk-budget.ts";
 export { isAbandonedWrite } from "./disk-full.ts";
 export { DiskReserve } from "./disk-reserve.ts";
 export { flattenBlobStore, openBlobStore } from "./open-blob-store.ts";
-export { openRecordLog } from "./record-log.ts";
+export { openRecordLog, segmentsAmong } from "./record-log.ts";
 export { openS3Bucket } from "./s3-bucket.ts";
 export type { S3Credentials } from "./s3-requests.ts";
 export { SeedStore } from "./seed-store.ts";

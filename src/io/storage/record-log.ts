@@ -31,6 +31,11 @@ export function segmentName(number: number): string {
   return `${number.toString(16).padStart(8, "0")}.log`;
 }
 
+/** Returns the file names that are those of segments, in the order of the log. */
+export function segmentsAmong(names: readonly string[]): readonly string[] {
+  return names.filter((name) => /^[0-9a-f]{8}\.log$/.test(name)).sort();
+}
+
 export interface RecordLogOptions {
   readonly directory: string;
   /**
@@ -49,9 +54,7 @@ export interface RecordLogOptions {
 export async function openRecordLog(options: RecordLogOptions): Promise<FileRecordLog> {
   const { files = nodeFiles } = options;
   await files.mkdir(options.directory);
-  const names = (await files.readdir(options.directory))
-    .filter((name) => /^[0-9a-f]{8}\.log$/.test(name))
-    .sort();
+  const names = segmentsAmong(await files.readdir(options.directory));
   const segments: LogSegment[] = [];
   const log = new FileRecordLog(options, segments);
   try {

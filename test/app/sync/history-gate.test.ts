@@ -12,13 +12,15 @@ import { decode, encode, type Value } from "../../../src/core/codec/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sync/second-epoch.ts";
 
+const anyRoom = (): number => Number.POSITIVE_INFINITY;
+
 /** A host that started from the snapshot of epoch 1, and lacks all batches before it. */
-async function gateOf() {
+async function gateOf(room = anyRoom) {
   const { newest, verifier, end, batchesAfter } = await secondEpoch();
   const disk = new SimDisk(async () => undefined);
   const store = await emptyStore(0, disk);
   store.batches.setEpochSpans(epochSpans(newest));
-  const gate = new HistoryGate({ store, network: newest, newest, verifier });
+  const gate = new HistoryGate({ store, network: newest, newest, verifier, room });
   const position = () => defined(gate.position(), "a batch is missing");
   const take = async (wire: Uint8Array, asked = position()): Promise<string> =>
     kindOf(await gate.take(wire, asked));
@@ -33,6 +35,23 @@ test("old batches are stored in parts, up to the end of their epoch", async () =
   }
   assert.deepEqual([gate.position(), store.past.until], [undefined, undefined]);
   assert.ok(store.batches.has(end));
+});
+
+test("old batches need room for what is stored, and a false response is no error of the disk", async () => {
+  const { batchesAfter } = await secondEpoch();
+  const [first, all] = [await batchesAfter(0, 1), await batchesAfter(0)];
+  const { take } = await gateOf(() => 2 * first.length);
+  await assert.rejects(take(all), { code: "DISK_FULL" });
+  assert.equal(await take(new Uint8Array(all.length)), "fault");
+  assert.equal(await take(first), "new");
+});
+
+test("dropping old batches removes only the files of their log", async () => {
+  const { disk, store, take, batchesAfter } = await gateOf();
+  await take(await batchesAfter(0));
+  await disk.open("/data/history/notes", constants.O_RDWR | constants.O_CREAT);
+  await store.past.remove();
+  assert.deepEqual(await disk.readdir("/data/history"), ["notes"]);
 });
 
 test("old batches are stored again after a failed write or sync", async () => {
@@ -62,7 +81,7 @@ test("a log that cannot be opened is kept until the operator removes it, and the
   for (const after of [0, 1]) await take(await batchesAfter(after, 1));
   const { store } = await reopenHostStore(first, () => "guard");
   store.batches.setEpochSpans(epochSpans(newest));
-  const gate = new HistoryGate({ store, network: newest, newest, verifier });
+  const gate = new HistoryGate({ store, network: newest, newest, verifier, room: anyRoom });
   const takeNext = async (): Promise<string> => {
     const asked = defined(gate.position(), "a batch is missing");
     return kindOf(await gate.take(await batchesAfter(asked.after), asked));

@@ -12,13 +12,21 @@ import { SnapshotGate } from "../../../src/app/host/sync/snapshot-gate.ts";
 import { defined } from "../../../src/core/base/index.ts";
 import type { SnapshotRef } from "../../../src/core/committee/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import { alterationsOf, emptyStore, kindOf, secondEpoch } from "../../support/sync/second-epoch.ts";
+import {
+  alterationsOf,
+  emptyStore,
+  kindOf,
+  secondEpoch,
+  silentLog,
+} from "../../support/sync/second-epoch.ts";
+
+const deps = { room: () => Number.POSITIVE_INFINITY, log: silentLog };
 
 async function gateOf() {
   const { newest, verifier, source, offer } = await secondEpoch();
   const disk = new SimDisk(async () => undefined);
   const store = await emptyStore(undefined, disk);
-  const gate = new SnapshotGate(store, { network: newest, verifier });
+  const gate = new SnapshotGate({ ...deps, store, trust: { network: newest, verifier } });
   const taken = gate.takeOffer(offer);
   assert.ok(taken.ok && taken.value.kind === "offer");
   const { snapshot } = taken.value;
@@ -38,7 +46,7 @@ test("an offer counts only if a verified committee has certified it", async () =
   assert.deepEqual([snapshot.epoch, snapshot.commit], [1, end]);
   for (const wire of [...alterationsOf(offer, 10), offer.subarray(0, -1)])
     assert.equal(kindOf(gate.takeOffer(wire)), "fault");
-  const withoutHop = new SnapshotGate(store, { network: genesis, verifier });
+  const withoutHop = new SnapshotGate({ ...deps, store, trust: { network: genesis, verifier } });
   assert.equal(kindOf(withoutHop.takeOffer(offer)), "fault");
 });
 
@@ -98,9 +106,10 @@ test("a host that is behind keeps the pieces that it has fetched, and no other o
   const bytes = Buffer.from("a piece of an earlier snapshot");
   const orphan = { digest: sha256(bytes), bytes: bytes.length };
   await copy([snapshot]);
-  await gate.keepOnly([snapshot]);
+  await gate.admit({ snapshot, offered: [snapshot] });
   await copy(pieces);
-  await gate.keepOnly([{ ...orphan, epoch: snapshot.epoch - 1, commit: 0 }]);
+  const older = { ...orphan, epoch: snapshot.epoch - 1, commit: 0 };
+  await gate.admit({ snapshot: older, offered: [older] });
   await gate.put(orphan, bytes);
   const stored = () =>
     Promise.all([snapshot, defined(pieces[0], "a piece"), orphan].map((ref) => gate.has(ref)));

@@ -157,18 +157,41 @@ describe("the pieces of a snapshot", () => {
     }
   });
 
-  test("a piece is not requested twice before its request is overdue", () => {
+  test("a piece is requested again only by a later visit, after the hedge delay", () => {
     const { host, serve } = behind(5000);
     const list = { kind: "list", missing: pieces.slice(0, 1), total: 60 } as const;
     host.respond = (request) => {
       const { kind } = request.item;
-      if (kind === "list") return replyWith(list, 900);
+      if (kind === "list") return replyWith(list);
       return kind === "pieces" ? trickling : serve(request);
     };
-    host.run(1900);
-    assert.deepEqual([host.sent("offer").length > 1, host.sent("pieces").length], [true, 1]);
-    host.run(60_000);
+    host.run(990);
+    assert.equal(host.sent("pieces").length, 1);
+    host.run(100);
     assert.equal(host.sent("pieces").length, 2);
+  });
+
+  test("a source cannot keep the last piece from others, however it times its responses", () => {
+    const list = { kind: "list", missing: pieces.slice(0, 1), total: 60 } as const;
+    const timesMs = [10, 500, 900, 1100, 2000, 5000];
+    const timings = timesMs.flatMap((offerMs) =>
+      timesMs.map((piecesMs) => ({ offerMs, piecesMs })),
+    );
+    for (const [seed, { offerMs, piecesMs }] of [...timings, ...timings].entries()) {
+      const { host, serve } = behind(5000, seed);
+      Object.assign(host.sources, { committee: [], configured: ["faulty", "honest"] });
+      host.respond = (request) => {
+        const { kind } = request.item;
+        if (kind === "list") return replyWith(list);
+        if (request.source === "honest" || kind === "hops") return serve(request);
+        return kind === "offer"
+          ? { ...serve(request), endMs: offerMs }
+          : { ...gone, endMs: piecesMs };
+      };
+      host.run(10_000);
+      assert.equal(host.sent("offer", "honest").length, 1, `${offerMs} ms, ${piecesMs} ms`);
+      assert.equal(host.position.executed, 5000);
+    }
   });
 
   test("those that a source has refused are requested from the next one", () => {

@@ -177,6 +177,19 @@ describe("a host that joins late starts from a snapshot of the state", () => {
     assert.match(reader.log, /beginning with a snapshot of the state/);
   });
 
+  test("a host that is told to keep no history drops it when it restarts", async () => {
+    const reader = net.host("r0");
+    const oldBatches = `${reader.http}/.smalti/v1/commits?after=0&wait=0&epoch=0&known=1`;
+    assert.equal((await fetch(oldBatches)).status, 200);
+    await reader.end();
+    const { home } = reader.host;
+    await appendFile(join(home, "config", "config.toml"), '\n[retain]\nhistory = "epoch"\n');
+    await reader.start();
+    const isEmpty = async () => (await readdir(join(home, "data", "history"))).length === 0;
+    await until(isEmpty, 20_000, "it has removed the old batches");
+    assert.equal((await fetch(oldBatches)).status, 410);
+  });
+
   test("a reader that waits for withheld content stops within five seconds", async () => {
     const miser = await proxyOf(
       net.host("w0").http,

@@ -146,13 +146,8 @@ describe("a small disk", () => {
 
   test("a snapshot may use most of the reserve, and old batches none of it", async (t) => {
     const reserve = new DiskReserve((await smallDisk(t)).directory, assert.ifError);
-    for (const [hasPriority, bytes] of [
-      [false, 14 << 20],
-      [true, 31 << 19],
-    ] as const) {
-      reserve.checkRoom({ bytes, hasPriority });
-      assert.throws(() => reserve.checkRoom({ bytes: bytes + 1, hasPriority }), /is full/);
-    }
+    const rooms = [false, true].map((hasPriority) => reserve.roomBytes({ hasPriority }));
+    assert.deepEqual(rooms, [14 << 20, 31 << 19]);
   });
 
   test("a host keeps running while its log cannot be written, and logs again once it can", async (t) => {

@@ -1,5 +1,5 @@
 import { type Digest, fail, ok, type PublicKey, type Result } from "../../../core/base/index.ts";
-import { epochOf, type Network } from "../../../core/committee/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
 import { encodeTransferred, messageKinds } from "../../../core/mirror/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
@@ -82,8 +82,9 @@ export class SnapshotService implements Service {
     while (!this.#isStopped && readUnconfirmedSnapshot(store.state)?.epoch === network.epoch) {
       await this.#adopt();
       this.#reportTransferred();
-      await this.#pause();
+      if (readUnconfirmedSnapshot(store.state) !== undefined) await this.#pause();
     }
+    if (!this.#isStopped) await this.#dropHistory();
   }
 
   /**
@@ -139,11 +140,10 @@ export class SnapshotService implements Service {
 
   /**
    * Replaces the previous epoch's snapshot by the one that this host created, once a quorum has named its digest. The
-   * history before it is dropped if the configuration says so. The digest must be certified: a refounded network
-   * continues from its last checkpoint, and needs what was stored there.
+   * digest must be certified: a refounded network continues from its last checkpoint, and needs what was stored there.
    */
   async #adopt(): Promise<void> {
-    const { store, log, history, network, heads } = this.#deps;
+    const { store, log, heads } = this.#deps;
     const snapshot = readUnconfirmedSnapshot(store.state);
     const size = heads.newest?.due.size ?? 0;
     const certified =
@@ -157,9 +157,15 @@ export class SnapshotService implements Service {
     offerSnapshot(store.state, certified.digest === snapshot.digest ? snapshot : undefined);
     await this.#removeOrphans();
     this.#reportMissing();
-    const start = epochOf(network, snapshot.epoch)?.parent?.at;
-    if (history === "epoch" && start !== undefined)
-      await store.forget({ commit: start.commit.index, epoch: snapshot.epoch });
+  }
+
+  /** Drops the history before this epoch if the configuration says so, and the host offers the epoch's snapshot. */
+  async #dropHistory(): Promise<void> {
+    const { store, history, network } = this.#deps;
+    const { epoch, parent } = network;
+    if (history !== "epoch" || parent === undefined) return;
+    if (readOfferedSnapshot(store.state)?.epoch === epoch)
+      await store.forget({ commit: parent.at.commit.index, epoch });
   }
 
   /** Returns the proof that the stored snapshot belongs to the network; `undefined` if there is none. */

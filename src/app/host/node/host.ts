@@ -110,7 +110,7 @@ class Host {
       verifier: context.verifier,
       log: context.log,
       seed: Math.floor(Math.random() * 2 ** 32),
-      checkRoom: (need) => context.reserve.checkRoom(need),
+      room: (need) => context.reserve.roomBytes(need),
       fatal: (error) => this.#fatal(error),
     });
     this.failed = new Promise((resolve) => {

@@ -36,6 +36,7 @@ export {
   resolveEpochPosition,
 } from "./epochs/epoch-position.ts";
 export { trailDirectoryName } from "./epochs/epoch-trail.ts";
+export { type Allotment, allotSpace } from "./epochs/fetched-snapshots.ts";
 export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/group-epoch.ts";
 export { readSplits, storeSplit } from "./epochs/known-splits.ts";
 export { SnapshotFiles } from "./epochs/snapshot-files.ts";
@@ -44,7 +45,6 @@ export {
   certifiedSnapshotRecord,
   createSnapshot,
   type EpochSnapshot,
-  markFetching,
   offerSnapshot,
   readOfferedSnapshot,
   readPieceList,

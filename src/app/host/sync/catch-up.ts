@@ -20,6 +20,7 @@ import {
 } from "../../../core/sync/index.ts";
 import { defaultTimeoutMs, linkedAbort, ServerError } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import type { DiskRoom } from "./disk-room.ts";
 import { HistoryGate } from "./history-gate.ts";
 import { SnapshotGate } from "./snapshot-gate.ts";
 import { type Contact, type SyncEpoch, sourcesOf, viewOf } from "./sync-epoch.ts";
@@ -33,8 +34,8 @@ import {
 
 /** The longest delay of a timer. Only the idle timeout and the loop end a response. */
 const noDeadlineMs = 2 ** 31 - 1;
-/** Time until old batches are fetched again after the disk has refused them, milliseconds. */
-const storeRetryMs = 60_000;
+/** After the disk has refused a snapshot or old batches: the time until the next try, milliseconds, for so many downloads. */
+const storeRetry = { afterMs: 60_000, downloadsMax: 256 };
 /** A problem that repeats is logged once in this time, milliseconds, for at most this many sources. */
 const warnings = { everyMs: 60_000, sourcesMax: 256 };
 
@@ -44,8 +45,7 @@ interface CatchUpDeps {
   readonly log: Log;
   /** Orders the sources. */
   readonly seed: number;
-  /** Throws unless the disk has room for a download. */
-  readonly checkRoom: RequestContext["checkRoom"];
+  readonly room: DiskRoom;
   /** Terminates the host after a bug, or after a storage error that is not about snapshots or old batches. */
   readonly fatal: (error: unknown) => void;
 }
@@ -68,8 +68,9 @@ export class CatchUp {
   /** Bound: `concurrentPieces` for each open request. */
   readonly #storeWork = new Set<Promise<unknown>>();
   readonly #warnedMs = new BoundedMap<string, number>(warnings.sourcesMax, "oldest");
+  /** Download → when the disk last refused it. */
+  readonly #refusedMs = new BoundedMap<string, number>(storeRetry.downloadsMax, "oldest");
   #cancelWake: (() => void) | undefined;
-  #historyFailedMs = Number.NEGATIVE_INFINITY;
   #isStepping = false;
   #isStopped = false;
 
@@ -96,9 +97,10 @@ export class CatchUp {
   /** Continues in an epoch whose role has started. */
   enter(epoch: SyncEpoch): void {
     if (this.#isStopped) return;
-    const { verifier } = this.#deps;
-    const history = new HistoryGate({ ...epoch, verifier });
-    const snapshots = new SnapshotGate(epoch.store, { network: epoch.newest, verifier });
+    const { verifier, room, log } = this.#deps;
+    const history = new HistoryGate({ ...epoch, verifier, room });
+    const trust = { network: epoch.newest, verifier };
+    const snapshots = new SnapshotGate({ store: epoch.store, trust, room, log });
     const sources = sourcesOf(epoch.newest, epoch.sources);
     this.#current = { epoch: { ...epoch, history, snapshots }, sources };
     this.#inputs.unshift({ type: "enter" });
@@ -184,10 +186,10 @@ export class CatchUp {
     if (outcome !== undefined) this.#push({ type: "outcome", id, outcome });
   }
 
-  /** A disk that has just refused old batches would refuse them again. */
+  /** A disk that has just refused a download would refuse it again. */
   async #fetch(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
-    const sinceMs = this.#deps.ports.clock.elapsedMs() - storeRetryMs;
-    const isPaused = item.kind === "history" && this.#historyFailedMs > sinceMs;
+    const refusedMs = this.#refusedMs.get(downloadOf(item)) ?? Number.NEGATIVE_INFINITY;
+    const isPaused = this.#deps.ports.clock.elapsedMs() < refusedMs + storeRetry.afterMs;
     return isPaused ? ok({ kind: "discarded" }) : performRequest(item, context);
   }
 
@@ -195,7 +197,7 @@ export class CatchUp {
     { id, source }: SyncRequest,
     { epoch, signal }: { readonly epoch: GatedEpoch; readonly signal: AbortSignal },
   ): RequestContext {
-    const { ports, verifier, log, checkRoom } = this.#deps;
+    const { ports, verifier, log } = this.#deps;
     const { committee, configured } = this.#current?.sources ?? {};
     const isKnown = [committee, configured].some((urls) => urls?.includes(source));
     const options = {
@@ -209,7 +211,6 @@ export class CatchUp {
       epoch,
       verifier,
       log,
-      checkRoom,
       get: (endpoint, params, waitS = 0) =>
         ports
           .call(source, endpoint, params, {
@@ -280,7 +281,7 @@ export class CatchUp {
 
   #onStoreFailure(item: SyncItem, { cause }: StoreFailure): Outcome {
     const { ports, log } = this.#deps;
-    if (item.kind === "history") this.#historyFailedMs = ports.clock.elapsedMs();
+    this.#refusedMs.set(downloadOf(item), ports.clock.elapsedMs());
     const what = "snapshot" in item ? "the snapshot" : "old batches";
     if (this.#mayWarn(what)) log.error({ reason: String(cause) }, `cannot store ${what}`);
     return { kind: "discarded" };
@@ -296,4 +297,8 @@ export class CatchUp {
     if (isDue) this.#warnedMs.set(subject, nowMs);
     return isDue;
   }
+}
+
+function downloadOf(item: SyncItem): string {
+  return "snapshot" in item ? item.snapshot.digest : item.kind;
 }

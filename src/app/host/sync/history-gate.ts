@@ -6,6 +6,7 @@ import type { Outcome } from "../../../core/sync/index.ts";
 import { isLogCorruption } from "../../../io/ports/index.ts";
 import type { FollowedEpoch } from "../../shared/api/index.ts";
 import type { HostStore } from "../store/index.ts";
+import { type DiskRoom, requireRoom } from "./disk-room.ts";
 import { followedEpoch, followResponseShape } from "./follow-response.ts";
 
 /** The position from which a host requests old batches. */
@@ -15,6 +16,7 @@ export type HistoryPosition = FollowedEpoch & { readonly after: number };
 export class HistoryGate {
   readonly #store: Pick<HostStore, "past" | "batches">;
   readonly #verifier: Verifier;
+  readonly #room: DiskRoom;
   /** All epochs up to the newest one that the host knows, and the last batch before the one that it is in. */
   readonly #epochs: readonly Network[];
   readonly #end: number;
@@ -26,9 +28,11 @@ export class HistoryGate {
     readonly network: Network;
     readonly newest: Network;
     readonly verifier: Verifier;
+    readonly room: DiskRoom;
   }) {
     this.#store = deps.store;
     this.#verifier = deps.verifier;
+    this.#room = deps.room;
     this.#epochs = lineageOf(deps.newest);
     this.#end = startOf(deps.network);
   }
@@ -48,7 +52,7 @@ export class HistoryGate {
     return this.#epochs.findLast((one) => startOf(one) <= after) ?? (this.#epochs[0] as Network);
   }
 
-  /** Takes the response to a request from the position `asked`. A fault blames the source. Rejects with STORAGE_*. */
+  /** Takes the response to a request from the position `asked`. A fault blames the source. Rejects with STORAGE_*, DISK_FULL. */
   take(wire: Uint8Array, asked: HistoryPosition): Promise<Result<Outcome>> {
     const taken = this.#storing.then(
       async (): Promise<Result<Outcome>> =>
@@ -79,11 +83,12 @@ export class HistoryGate {
       if (after > asked.after) return ok({ kind: "overtaken" });
       return verified.ok ? ok({ kind: "empty" }) : verified;
     }
+    const records = verified.value.batches.flatMap((batch) => batch.records);
+    const newBytes = records.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    requireRoom(newBytes, this.#room({ hasPriority: false }));
     await this.#store.past.store(verified.value.batches, verified.value.certificate);
     this.position();
     // The host waits for a source as long as it sends enough, so padding must not count.
-    const records = verified.value.batches.flatMap((batch) => batch.records);
-    const newBytes = records.reduce((sum, { bytes }) => sum + bytes.length, 0);
     return ok({ kind: "new", bytes: Math.min(wire.length, 2 * newBytes) });
   }
 

@@ -2,26 +2,40 @@ import { type Digest, fail, ok, type Result } from "../../../core/base/index.ts"
 import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
-import type { OfferedSnapshot, Outcome } from "../../../core/sync/index.ts";
+import type { OfferedSnapshot, Outcome, SnapshotChoice } from "../../../core/sync/index.ts";
 import {
+  type Allotment,
+  allotSpace,
   type HostStore,
-  markFetching,
   readPieceList,
-  removeOrphanedPieces,
   scheduleInstall,
 } from "../store/index.ts";
+import type { Log } from "../telemetry/index.ts";
+import { type DiskRoom, diskFullError, requireRoom } from "./disk-room.ts";
+
+interface SnapshotGateDeps {
+  readonly store: Pick<HostStore, "state" | "snapshots">;
+  /** It has the newest epoch that the host knows. */
+  readonly trust: Trust;
+  readonly room: DiskRoom;
+  readonly log: Pick<Log, "warn">;
+}
 
 /** Verifies offers of snapshots, and stores their pieces. Its methods reject with the errors of the disk. */
 export class SnapshotGate {
   readonly #store: Pick<HostStore, "state" | "snapshots">;
   readonly #trust: Trust;
+  readonly #roomBytes: () => number;
+  readonly #log: Pick<Log, "warn">;
+  #allotment: Allotment | undefined;
   /** Two slots may deliver the same piece. Bound: the pieces of the open requests. */
   readonly #writing = new Map<Digest, Promise<void>>();
 
-  /** `trust` has the newest epoch that the host knows. */
-  constructor(store: Pick<HostStore, "state" | "snapshots">, trust: Trust) {
+  constructor({ store, trust, room, log }: SnapshotGateDeps) {
     this.#store = store;
     this.#trust = trust;
+    this.#roomBytes = () => room({ hasPriority: true });
+    this.#log = log;
   }
 
   /** Verifies an offer. Error codes: those of {@link verifyOffer}. */
@@ -32,10 +46,24 @@ export class SnapshotGate {
     return ok({ kind: "offer", snapshot: { ...offer.value, commit } });
   }
 
-  /** Removes the pieces of all fetched snapshots except these, and the newest that was ever among them. */
-  async keepOnly(retained: readonly OfferedSnapshot[]): Promise<void> {
-    for (const snapshot of retained) markFetching(this.#store.state, snapshot);
-    await removeOrphanedPieces(this.#store, { isBehind: true, retained });
+  /** Divides the disk among the offered snapshots anew. Rejects with DISK_FULL if this one gets no space. */
+  async admit({ snapshot, offered }: SnapshotChoice): Promise<void> {
+    const allotment = await allotSpace(this.#store, offered, this.#roomBytes).catch(
+      // The disk may have room anyway, and each piece is checked.
+      (error: unknown) =>
+        void this.#log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
+    );
+    this.#allotment = allotment;
+    if (allotment?.admitted.has(snapshot.digest) === false)
+      throw diskFullError(allotment.lackingBytes);
+  }
+
+  /** Like {@link admit}, but it reads the lists only if the result may have changed. */
+  async confirmAdmission(choice: SnapshotChoice): Promise<void> {
+    const last = this.#allotment;
+    const isValid =
+      last?.admitted.has(choice.snapshot.digest) && this.#roomBytes() >= last.roomMinBytes;
+    if (!isValid) await this.admit(choice);
   }
 
   /**
@@ -53,6 +81,7 @@ export class SnapshotGate {
   async put(ref: SnapshotRef, bytes: Uint8Array): Promise<Result<void>> {
     if (bytes.length !== ref.bytes || sha256(bytes) !== ref.digest)
       return fail("WRONG_PIECE", "a piece of the snapshot does not have its digest");
+    requireRoom(ref.bytes, this.#roomBytes());
     const writing =
       this.#writing.get(ref.digest) ??
       this.#store.snapshots.put(ref, bytes).finally(() => this.#writing.delete(ref.digest));

@@ -3,8 +3,7 @@ import { readProgress } from "../../../core/broadcast/index.ts";
 import type { SnapshotRef } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { readGroup } from "../../../core/split/index.ts";
-import type { OfferedSnapshot, Outcome, SyncItem } from "../../../core/sync/index.ts";
-import type { Need } from "../../../io/storage/index.ts";
+import type { Outcome, SnapshotChoice, SyncItem } from "../../../core/sync/index.ts";
 import {
   commitsEndpoint,
   type Endpoint,
@@ -39,8 +38,6 @@ export interface RequestContext {
   readonly epoch: GatedEpoch;
   readonly verifier: Verifier;
   readonly log: Log;
-  /** Throws unless the disk has room for a download. */
-  readonly checkRoom: (need: Need) => void;
   /** Sends a request to the source. `waitS`: how long the source may hold it. */
   get<Params, Reply>(
     endpoint: Endpoint<Params, Reply>,
@@ -68,9 +65,9 @@ export function performRequest(item: SyncItem, context: RequestContext): Promise
     case "list":
       return fetchList(item, context);
     case "pieces":
-      return fetchPieces(item.pieces, context);
+      return fetchPieces(item, context);
     case "install":
-      return install(item.snapshot, context);
+      return install(item, context);
     case "splits":
       return fetchSplits(context);
     case "history":
@@ -118,22 +115,19 @@ async function fetchOffer({ get, whenOpen }: RequestContext): Promise<Result<Out
 }
 
 async function fetchList(
-  { snapshot, retained }: Extract<SyncItem, { kind: "list" }>,
+  choice: SnapshotChoice,
   context: RequestContext,
 ): Promise<Result<Outcome>> {
+  const { snapshot } = choice;
   const { withStore, log } = context;
-  await withStore(({ snapshots }) =>
-    snapshots
-      .keepOnly(retained)
-      .catch((error: unknown) =>
-        log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
-      ),
-  );
   if (!(await withStore(({ snapshots }) => snapshots.has(snapshot)))) {
+    // The list itself may need the space of other snapshots.
+    await withStore(({ snapshots }) => snapshots.admit(choice));
     const stored = await fetchPiece(snapshot, context);
     if (!stored.ok) return stored;
   }
   return withStore(async ({ snapshots, role }, isLeaving) => {
+    await snapshots.admit(choice);
     const survey = await snapshots.survey(snapshot, isLeaving);
     if (survey.ok)
       log.info({ epoch: snapshot.epoch }, "far behind: fetching a snapshot of the state");
@@ -145,20 +139,19 @@ async function fetchList(
 
 async function fetchPiece(
   { digest, bytes }: SnapshotRef,
-  { get, withStore, checkRoom }: RequestContext,
+  { get, withStore }: RequestContext,
 ): Promise<Result<void>> {
   const content = await get(snapshotPieceEndpoint, { digest, bytes });
-  return withStore(async ({ snapshots }) => {
-    checkRoom({ bytes, hasPriority: true });
-    return snapshots.put({ digest, bytes }, content);
-  });
+  return withStore(({ snapshots }) => snapshots.put({ digest, bytes }, content));
 }
 
 /** Fetches pieces until one fails. Those that are arriving by then are still stored. */
 async function fetchPieces(
-  pieces: readonly SnapshotRef[],
+  item: Extract<SyncItem, { kind: "pieces" }>,
   context: RequestContext,
 ): Promise<Result<Outcome>> {
+  const { pieces } = item;
+  await context.withStore(({ snapshots }) => snapshots.confirmAdmission(item));
   const queue = pieces.toReversed();
   const work = async (): Promise<Result<void>> => {
     for (let piece = queue.pop(); piece !== undefined; piece = queue.pop()) {
@@ -180,8 +173,10 @@ async function fetchPieces(
   return ok({ kind: "new", bytes: pieces.reduce((sum, { bytes }) => sum + bytes, 0) });
 }
 
-function install(snapshot: OfferedSnapshot, context: RequestContext): Promise<Result<Outcome>> {
+function install(choice: SnapshotChoice, context: RequestContext): Promise<Result<Outcome>> {
+  const { snapshot } = choice;
   return context.withStore(async ({ snapshots, role, advanceEpoch }) => {
+    await snapshots.confirmAdmission(choice);
     // Replay may have arrived first. It goes on during the check of the pieces, so that is asked again at the end.
     const isWanted = (): boolean => role.commits.executed < snapshot.commit;
     if (!isWanted() || !(await snapshots.install(snapshot, isWanted))) return ok({ kind: "empty" });
@@ -203,13 +198,10 @@ async function fetchSplits({ get, whenOpen, verifier }: RequestContext): Promise
 
 async function fetchHistory(
   bytes: number,
-  { epoch, get, withStore, checkRoom }: RequestContext,
+  { epoch, get, withStore }: RequestContext,
 ): Promise<Result<Outcome>> {
   const position = epoch.history.position();
   if (position === undefined) return ok({ kind: "overtaken" });
   const wire = await get(commitsEndpoint, { ...position, wait: 0, bytes });
-  return withStore(async ({ history }) => {
-    checkRoom({ bytes: Math.min(wire.length, bytes), hasPriority: false });
-    return history.take(wire, position);
-  });
+  return withStore(({ history }) => history.take(wire, position));
 }

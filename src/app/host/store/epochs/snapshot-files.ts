@@ -84,10 +84,13 @@ export class SnapshotFiles {
     return this.#files.open(join(this.#directory, name), flags);
   }
 
+  async names(): Promise<readonly Digest[]> {
+    return (await listIfPresent(this.#directory, this.#files)).filter(isDigest);
+  }
+
   /** Yields the names and lengths of all files. */
   async *all(): AsyncGenerator<SnapshotRef> {
-    for (const digest of await listIfPresent(this.#directory, this.#files)) {
-      if (!isDigest(digest)) continue;
+    for (const digest of await this.names()) {
       const file = await this.#files.open(join(this.#directory, digest), constants.O_RDONLY);
       const { size } = await file.stat().finally(() => file.close());
       yield { digest, bytes: size };
@@ -125,8 +128,7 @@ export class SnapshotFiles {
 
   /** Removes all pieces that are not in `retained`. If there are any, it awaits `before` first. */
   async keepOnly(retained: ReadonlySet<Digest>, before: () => Promise<void>): Promise<void> {
-    const names = await listIfPresent(this.#directory, this.#files);
-    const orphans = names.filter((name) => isDigest(name) && !retained.has(name));
+    const orphans = (await this.names()).filter((name) => !retained.has(name));
     if (orphans.length === 0) return;
     await before();
     for (const name of orphans) await this.#files.unlink(join(this.#directory, name));

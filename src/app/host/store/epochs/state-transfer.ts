@@ -27,6 +27,7 @@ import type { SnapshotFiles } from "./snapshot-files.ts";
 import {
   type EpochSnapshot,
   encodeSnapshotRef,
+  filesOf,
   hasAllPieces,
   historyPieces,
   omitsHistory,
@@ -46,6 +47,8 @@ export async function installSnapshot(
   source: RestoreSource,
 ): Promise<void> {
   const { state } = stores;
+  // The installation may fit without that space. Otherwise it fails with an error of its own.
+  await removeOtherSnapshots(stores, source.snapshot).catch(() => undefined);
   const lastBeforeGap = state.get(logKeys.past) ?? bigEndian(lastExecutedBatch(state), 6);
   // Batches that this host accepted but never executed may be void, so they are fetched again.
   for (const key of [logKeys.batch, logKeys.certificate])
@@ -64,6 +67,21 @@ export async function installSnapshot(
     [logKeys.transfer, undefined],
   ]);
   await state.flushed();
+}
+
+async function removeOtherSnapshots(
+  { state, snapshots }: SnapshotStores,
+  snapshot: EpochSnapshot,
+): Promise<void> {
+  const { sizes, isComplete } = await filesOf(snapshots, [snapshot]);
+  if (!isComplete) return;
+  state.write([
+    [logKeys.snapshot, undefined],
+    [logKeys.unconfirmedSnapshot, undefined],
+  ]);
+  await snapshots.exclusively(() =>
+    snapshots.keepOnly(new Set(sizes.keys()), () => state.flushed()),
+  );
 }
 
 interface RestoreSource {

@@ -165,65 +165,48 @@ export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochS
 
 /**
  * Removes pieces that belong to no stored snapshot. A host that `isBehind` a later epoch also keeps those of the newest
- * snapshot that it is fetching, and of the `retained` ones. It removes nothing while a snapshot is created, an installation
- * is scheduled, or a list cannot be read. A stored snapshot with a damaged list gives way only to a download.
+ * snapshot that it is fetching. It removes nothing if a list cannot be read, or one of a stored snapshot is damaged.
  */
 export function removeOrphanedPieces(
   stores: SnapshotStores,
-  {
-    isBehind = false,
-    retained = [],
-  }: { isBehind?: boolean; retained?: readonly SnapshotRef[] } = {},
+  { isBehind = false }: { isBehind?: boolean } = {},
 ): Promise<void> {
   const { state, snapshots } = stores;
   return snapshots.exclusively(async () => {
-    if (snapshots.isCreating || state.get(logKeys.transfer) !== undefined) return;
+    if (!mayRemovePieces(stores)) return;
     if (!isBehind && state.get(logKeys.fetching) !== undefined)
       state.write([[logKeys.fetching, undefined]]);
-    const fetched = [readSnapshotRef(state, logKeys.fetching) ?? [], retained].flat();
-    const pieces = await piecesOf(snapshots, fetched).catch(() => undefined);
-    if (pieces !== undefined) await removeOrphans(stores, pieces, retained.length > 0);
+    const marked = [readSnapshotRef(state, logKeys.fetching) ?? []].flat();
+    const fetched = await filesOf(snapshots, marked).catch(() => undefined);
+    const own = await filesOf(snapshots, storedSnapshots(state));
+    if (fetched === undefined || !own.isComplete) return;
+    const kept = new Set([...own.sizes.keys(), ...fetched.sizes.keys()]);
+    // After a crash, the state must not refer to a snapshot that is removed.
+    await snapshots.keepOnly(kept, () => state.flushed());
   });
 }
 
-/** Records which snapshot the host is fetching, so that its pieces survive a restart. An older offer displaces none. */
-export function markFetching(state: StateStore, snapshot: EpochSnapshot): void {
-  const marked = readSnapshotRef(state, logKeys.fetching);
-  if (snapshot.epoch < (marked?.epoch ?? 0) || snapshot.digest === marked?.digest) return;
-  state.write([[logKeys.fetching, encodeSnapshotRef(snapshot)]]);
+/** No list names the pieces of a snapshot that is being created, and a scheduled installation needs its own. */
+export function mayRemovePieces({ state, snapshots }: SnapshotStores): boolean {
+  return !snapshots.isCreating && state.get(logKeys.transfer) === undefined;
 }
 
-async function piecesOf(
+/** Returns the names and sizes of all files of some snapshots. It is not complete if a list is missing or damaged. */
+export async function filesOf(
   files: SnapshotFiles,
   snapshots: readonly SnapshotRef[],
-): Promise<Set<Digest>> {
-  const digests = new Set<Digest>();
+): Promise<{ readonly sizes: ReadonlyMap<Digest, number>; readonly isComplete: boolean }> {
+  const sizes = new Map<Digest, number>();
+  let isComplete = true;
   for (const snapshot of snapshots) {
     const list = await readPieceList(files, snapshot);
-    for (const { digest } of [snapshot, ...(list.ok ? list.value.pieces : [])]) digests.add(digest);
+    const history = await historyPieces(files, snapshot);
+    isComplete &&= list.ok && history !== undefined;
+    const pieces = [snapshot, ...(list.ok ? list.value.pieces : []), ...(history ?? [])];
+    for (const { digest: name, bytes } of pieces) sizes.set(name, bytes);
+    sizes.set(historyListName(snapshot.digest), 0);
   }
-  return digests;
-}
-
-async function removeOrphans(
-  { state, snapshots }: SnapshotStores,
-  retained: Set<Digest>,
-  needsSpace: boolean,
-): Promise<void> {
-  for (const snapshot of storedSnapshots(state)) {
-    const list = await readPieceList(snapshots, snapshot);
-    const history = await historyPieces(snapshots, snapshot);
-    if (!needsSpace && (!list.ok || history === undefined)) return;
-    for (const { digest: piece } of [
-      snapshot,
-      ...(list.ok ? list.value.pieces : []),
-      ...(history ?? []),
-    ])
-      retained.add(piece);
-    retained.add(historyListName(snapshot.digest));
-  }
-  // After a crash, the state must not refer to a snapshot that is removed.
-  await snapshots.keepOnly(retained, () => state.flushed());
+  return { sizes, isComplete };
 }
 
 /** Reads the list of a snapshot's pieces. Error codes: NOT_FOUND, MALFORMED_*. */

@@ -14,7 +14,7 @@ import {
   type StateStore,
   StorageError,
 } from "../../../../io/ports/index.ts";
-import { openRecordLog } from "../../../../io/storage/index.ts";
+import { openRecordLog, segmentsAmong } from "../../../../io/storage/index.ts";
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
 import { batchIndexInKey, encodeBatchEntry, readBatchEntry } from "./batch-entry.ts";
@@ -125,7 +125,7 @@ export class PastBatches {
       return true;
     } catch (error) {
       if (!isLogCorruption(error)) throw error;
-      if ((await listIfPresent(this.#directory, this.#files)).length > 0)
+      if ((await this.#segments()).length > 0)
         throw new StorageError(
           "STORAGE_LOG_CORRUPT",
           `${error.message}; remove ${this.#directory}, and the host fetches its batches again`,
@@ -149,14 +149,20 @@ export class PastBatches {
 
   /** Frees the space of all batches. The state must no longer refer to them. */
   async remove(): Promise<void> {
-    const names = await listIfPresent(this.#directory, this.#files);
+    const names = await this.#segments();
     if (names.length === 0) return;
     this.#state.write([[logKeys.pastEnd, undefined]]);
     await this.#state.flushed();
     await this.close();
     // After a crash, the remaining segments must be a valid log.
-    for (const name of names.toSorted().reverse())
+    for (const name of names.toReversed()) {
       await this.#files.unlink(join(this.#directory, name));
+      await this.#files.syncDirectory(this.#directory);
+    }
+  }
+
+  async #segments(): Promise<readonly string[]> {
+    return segmentsAmong(await listIfPresent(this.#directory, this.#files));
   }
 
   async close(): Promise<void> {
