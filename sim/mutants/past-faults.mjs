@@ -22,7 +22,7 @@ export const pastFaults = [
   },
   {
     file: "core/sync/snapshot-transfers.js",
-    find: "fill(missing.values(), pace.bytesMax, isOverdue)",
+    find: "fill(missing.values(), bytesMax, () => true)",
     put: "[]",
     says: "past fault 5a511180: a slow source keeps the requests for pieces",
     test: "core/sync/snapshots",

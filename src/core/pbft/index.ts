@@ -20,4 +20,4 @@ export {
 } from "./messages.ts";
 export { collector, pbft, pbftConfigOf } from "./protocol.ts";
 export { viewChangeBytes } from "./view-change.ts";
-export { genesisTip, isHigher, type Vote, verifyCertificate, voteBytes } from "./vote.ts";
+export { genesisTip, isHigher, type Vote, voteBytes } from "./vote.ts";

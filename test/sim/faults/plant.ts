@@ -21,7 +21,9 @@ export function method<O, K extends keyof O>(
   return () => {
     const original = object[name];
     object[name] = replace(original);
-    return () => void (object[name] = original);
+    return () => {
+      object[name] = original;
+    };
   };
 }
 
