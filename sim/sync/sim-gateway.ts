@@ -115,7 +115,7 @@ export class SimGateway {
         return bodyOrNotFound(snapshotOffer({ state, archive }, { group: network.group, head }));
       case snapshotPieceEndpoint.route:
         return bodyOrNotFound(
-          await store.snapshots.read(params as ParamsOf<typeof snapshotPieceEndpoint>),
+          await store.snapshots.find(params as ParamsOf<typeof snapshotPieceEndpoint>),
         );
       default:
         return { code: "NOT_FOUND" };

@@ -167,5 +167,10 @@ describe("a host starts from the snapshot that a quorum named", () => {
     });
     const altered = verifyOffer(trust, encodeOffer({ ...offer, leaf: invented }));
     assert.ok(!altered.ok && altered.error.code === "WRONG_PROOF");
+    // The keys of a committee that has ended may have leaked.
+    world.change({ kind: "end-epoch" });
+    while (world.newest.network.epoch < 2) await world.run(500);
+    const late = verifyOffer({ ...trust, network: world.newest.network }, encodeOffer(offer));
+    assert.equal(!late.ok && late.error.code, "OTHER_EPOCH");
   });
 });

@@ -72,6 +72,15 @@ test("a piece is written once, however many sources deliver it", async (t) => {
   assert.equal(truncations.length, 1);
 });
 
+test("neither a missing piece nor a new one lists the directory", async (t) => {
+  const { gate, disk, snapshot, pieces, copy } = await gateOf();
+  const readdir = t.mock.method(disk, "readdir");
+  await copy([snapshot]);
+  await gate.survey(snapshot, () => false);
+  await copy(pieces);
+  assert.equal(readdir.mock.callCount(), 0);
+});
+
 test("a transfer continues after the stored pieces, and repeats a damaged one", async () => {
   const { gate, store, snapshot, pieces, copy } = await gateOf();
   const survey = (of = snapshot) => gate.survey(of, () => false);
@@ -82,6 +91,7 @@ test("a transfer continues after the stored pieces, and repeats a damaged one", 
   assert.equal(kindOf(await survey()), "fault");
   await copy([snapshot]);
   assert.deepEqual(await survey(), lacking(pieces));
+  assert.equal(kindOf(await gate.survey(snapshot, () => true)), "discarded");
   assert.equal(kindOf(await survey({ ...snapshot, epoch: 2 })), "fault");
   await copy(pieces);
   assert.deepEqual(await survey(), lacking([]));

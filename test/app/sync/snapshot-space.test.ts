@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import {
   allotSpace,
+  type HostStore,
   installSnapshot,
   offerSnapshot,
   unfinishedTransfer,
@@ -41,7 +42,7 @@ async function scenarioOf(t: TestContext, seed: number) {
   const host = await syncingHost(t, "snapshot", seed);
   const { disk, store, room, servers, scheduler } = host;
   if (random.chance(0.5)) {
-    for (const [digest, bytes] of own.files) await store.snapshots.put({ digest }, bytes);
+    await putAll(store, own);
     offerSnapshot(store.state, own.offer);
   }
   const usedBytes = (): number => disk.bytesIn("/data/snapshots");
@@ -132,15 +133,57 @@ test("a disk without room to install the newest snapshot keeps no pieces, and ge
   }
 });
 
-test("of many snapshots, the newest are admitted while their pieces fit together", async () => {
+async function putAll(store: Pick<HostStore, "snapshots">, { files }: Snapshot): Promise<void> {
+  for (const [digest, bytes] of files) await store.snapshots.put({ digest }, bytes);
+}
+
+test("of many snapshots, the newest are admitted while one could be installed beside the pieces of all", async () => {
   const store = await emptyStore();
   const snapshots = [1, 2, 3, 4, 5].map((epoch) => snapshotOf(epoch, 2000));
   for (const { offer, files } of snapshots)
     await store.snapshots.put(offer, defined(files.get(offer.digest), "the list"));
   const offers = snapshots.map(({ offer }) => offer);
-  const { admitted } = await allotSpace(store, offers, () => 3.5 * 8 * 2000);
+  for (const [factor, epochs] of [
+    [3.5, [5]],
+    [5.5, [3, 4, 5]],
+  ] as const) {
+    const { admitted } = await allotSpace(store, offers, () => factor * 8 * 2000);
+    assert.deepEqual(
+      offers.filter(({ digest }) => admitted.has(digest)).map(({ epoch }) => epoch),
+      epochs,
+    );
+  }
+});
+
+test("the installation of an older snapshot keeps the pieces of the newest, and no others", async () => {
+  const store = await emptyStore();
+  const [older, other, newest] = [snapshotOf(1, 2000), snapshotOf(2, 2000), snapshotOf(3, 2000)];
+  for (const snapshot of [older, other, newest]) await putAll(store, snapshot);
+  await allotSpace(store, [older.offer, other.offer, newest.offer], () => 10 ** 6);
+  const source = { snapshot: older.offer, newest: (await secondEpoch()).newest };
+  await assert.rejects(installSnapshot(store, source), { code: "STORAGE_SNAPSHOT_BROKEN" });
   assert.deepEqual(
-    offers.filter(({ digest }) => admitted.has(digest)).map(({ epoch }) => epoch),
-    [3, 4, 5],
+    new Set(await store.snapshots.names()),
+    new Set([...older.files.keys(), ...newest.files.keys()]),
   );
+});
+
+test("a snapshot whose creation ends while the disk is being divided is kept", async (t) => {
+  const store = await emptyStore();
+  const [own, fetched] = [snapshotOf(1, 2000), snapshotOf(2, 2000)];
+  await putAll(store, own);
+  let end = (): void => undefined;
+  const ended = new Promise<void>((resolve) => {
+    end = resolve;
+  });
+  const created = store.snapshots.whileCreating(async () => {
+    await ended;
+    offerSnapshot(store.state, own.offer);
+  });
+  t.mock.method(store.snapshots, "readHistoryList", () => {
+    end();
+    return created;
+  });
+  await allotSpace(store, [fetched.offer], () => 10 ** 6);
+  assert.deepEqual(new Set(await store.snapshots.names()), new Set(own.files.keys()));
 });

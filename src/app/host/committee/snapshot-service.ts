@@ -179,7 +179,7 @@ export class SnapshotService implements Service {
 
   /** Returns a piece of a snapshot, or its list of pieces. Error codes: NOT_FOUND. */
   async piece(digest: Digest, bytes: number): Promise<Result<Uint8Array>> {
-    const piece = await this.#deps.store.snapshots.read({ digest, bytes });
+    const piece = await this.#deps.store.snapshots.find({ digest, bytes });
     return piece === undefined
       ? fail("NOT_FOUND", "this host has no such snapshot piece")
       : ok(piece);

@@ -72,7 +72,7 @@ export class SnapshotGate {
    */
   async has(ref: SnapshotRef): Promise<boolean> {
     const { snapshots } = this.#store;
-    if ((await snapshots.read(ref).catch(() => undefined)) === undefined) return false;
+    if ((await snapshots.find(ref).catch(() => undefined)) === undefined) return false;
     await snapshots.syncPiece(ref);
     return true;
   }
@@ -100,7 +100,10 @@ export class SnapshotGate {
     await this.#store.snapshots.sync();
     const { pieces } = list.value;
     const missing: SnapshotRef[] = [];
-    for (const piece of pieces) if (isStopped() || !(await this.has(piece))) missing.push(piece);
+    for (const piece of pieces) {
+      if (isStopped()) return ok({ kind: "discarded" });
+      if (!(await this.has(piece))) missing.push(piece);
+    }
     return ok({ kind: "list", missing, total: pieces.length });
   }
 

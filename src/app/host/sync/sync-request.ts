@@ -129,11 +129,14 @@ async function fetchList(
   return withStore(async ({ snapshots, role }, isLeaving) => {
     await snapshots.admit(choice);
     const survey = await snapshots.survey(snapshot, isLeaving);
-    if (survey.ok)
+    if (!survey.ok) {
+      if (survey.error.code === "UPGRADE_REQUIRED") role.requireUpgrade?.(survey.error);
+      // The list has the digest that a quorum named, so the source is not to blame.
+      return ok({ kind: "empty" });
+    }
+    if (survey.value.kind === "list")
       log.info({ epoch: snapshot.epoch }, "far behind: fetching a snapshot of the state");
-    else if (survey.error.code === "UPGRADE_REQUIRED") role.requireUpgrade?.(survey.error);
-    // The list has the digest that a quorum named, so the source is not to blame.
-    return survey.ok ? survey : ok({ kind: "empty" });
+    return survey;
   });
 }
 

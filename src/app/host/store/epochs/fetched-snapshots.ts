@@ -4,10 +4,9 @@ import {
   type EpochSnapshot,
   encodeSnapshotRef,
   filesOf,
-  mayRemovePieces,
   readSnapshotRef,
   type SnapshotStores,
-  storedSnapshots,
+  withOwnFiles,
 } from "./stored-snapshots.ts";
 
 /** The most and the least space that a state takes in its store, as multiples of the size of its snapshot. */
@@ -26,8 +25,8 @@ type Sizes = ReadonlyMap<Digest, number>;
 
 /**
  * Divides the disk among the `offered` snapshots and the newest that was ever offered, and removes all other fetched
- * pieces. Newer ones come first. A snapshot is admitted if all newer ones are, its pieces fit beside theirs, and it could
- * be installed. The result depends only on the size of the disk, and not on what has been fetched so far.
+ * pieces. Newer ones come first. A snapshot is admitted if all newer ones are, and any of them could be installed beside
+ * the pieces of all. The result depends only on the size of the disk, and not on what has been fetched so far.
  */
 export function allotSpace(
   stores: SnapshotStores,
@@ -35,15 +34,13 @@ export function allotSpace(
   roomBytes: () => number,
 ): Promise<Allotment> {
   const { state, snapshots: files } = stores;
-  return files.exclusively(async () => {
-    const own = (await filesOf(files, storedSnapshots(state))).sizes;
+  return withOwnFiles(stores, async ({ sizes: own }, keepOnly) => {
     const candidates = new Map<Digest, Sizes>();
     for (const snapshot of candidatesAmong(state, offered))
       candidates.set(snapshot.digest, (await filesOf(files, [snapshot])).sizes);
     const keep = async (digests: Iterable<Digest>): Promise<void> => {
       const pieces = [...digests].flatMap((digest) => [...(candidates.get(digest)?.keys() ?? [])]);
-      const kept = new Set([...own.keys(), ...candidates.keys(), ...pieces]);
-      if (mayRemovePieces(stores)) await files.keepOnly(kept, () => state.flushed());
+      await keepOnly([...candidates.keys(), ...pieces]);
     };
     await keep(candidates.keys());
     const names = new Set(await files.names());
@@ -79,16 +76,18 @@ function divide(
   { own, ownBytes, budget }: { own: Sizes; ownBytes: number; budget: number },
 ): Omit<Allotment, "roomMinBytes"> & { readonly spareBytes: number } {
   const admitted = new Set<Digest>();
-  let [downloadBytes, spareBytes] = [0, Number.POSITIVE_INFINITY];
+  let [downloadBytes, growthBytes, spareBytes] = [0, 0, Number.POSITIVE_INFINITY];
   for (const [digest, sizes] of candidates) {
-    downloadBytes += sumOf(sizes, (name) => !own.has(name));
+    const newBytes = sumOf(sizes, (name) => !own.has(name));
     // An installation removes the host's own snapshots, and overwrites the state that they were made from.
     const installBytes =
       (1 + stateFactor.most) * sumOf(sizes, () => true) - (1 + stateFactor.least) * ownBytes;
-    const leftBytes = budget - Math.max(downloadBytes, installBytes);
+    downloadBytes += newBytes;
+    growthBytes = Math.max(growthBytes, installBytes - newBytes);
+    const leftBytes = budget - downloadBytes - growthBytes;
     if (leftBytes < 0) return { admitted, lackingBytes: -leftBytes, spareBytes };
     admitted.add(digest);
-    spareBytes = Math.min(spareBytes, leftBytes);
+    spareBytes = leftBytes;
   }
   return { admitted, lackingBytes: 0, spareBytes };
 }

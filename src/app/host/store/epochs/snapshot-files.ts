@@ -3,7 +3,12 @@ import { join } from "node:path";
 import { type Digest, equalBytes, isDigest, limits } from "../../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../../core/committee/index.ts";
 import { sha256, sha256Text } from "../../../../core/crypto/index.ts";
-import { listIfPresent, unlessAbsent, writeFully } from "../../../../io/files/index.ts";
+import {
+  ignoreAbsent,
+  listIfPresent,
+  unlessAbsent,
+  writeFully,
+} from "../../../../io/files/index.ts";
 import type { FileSystem, OpenFile } from "../../../../io/ports/index.ts";
 
 /** Name of the scratch file. It looks like a piece, so it is removed with other leftovers after a crash. */
@@ -12,6 +17,10 @@ const scratchName = sha256Text("scratch");
 /** Name of the file that lists the history which this host stored beside a snapshot. */
 export function historyListName(snapshot: Digest): Digest {
   return sha256Text(`history ${snapshot}`);
+}
+
+function ifIntact(ref: SnapshotRef, content: Uint8Array | undefined): Uint8Array | undefined {
+  return content?.length === ref.bytes && sha256(content) === ref.digest ? content : undefined;
 }
 
 /**
@@ -47,20 +56,30 @@ export class SnapshotFiles {
   }
 
   /** Reads a piece or a list; `undefined` if the file is missing or damaged. Throws errors of the disk. */
-  async read({ digest, bytes }: SnapshotRef): Promise<Uint8Array | undefined> {
-    const content = await this.#readUpTo(digest, bytes);
-    return content?.length === bytes && sha256(content) === digest ? content : undefined;
+  async read(ref: SnapshotRef): Promise<Uint8Array | undefined> {
+    return ifIntact(ref, await this.#unlessAbsent(ref.digest, ref.bytes));
+  }
+
+  /** Like {@link read}, but it does not list the directory to prove absence. Nothing may be removed on its word. */
+  async find(ref: SnapshotRef): Promise<Uint8Array | undefined> {
+    return ifIntact(ref, await this.#readUpTo(ref.digest, ref.bytes).catch(ignoreAbsent));
   }
 
   /** Reads the file {@link historyListName}, unverified; `undefined` if it is missing. */
   readHistoryList(snapshot: Digest): Promise<Uint8Array | undefined> {
-    return this.#readUpTo(historyListName(snapshot), limits.snapshotListBytesMax);
+    return this.#unlessAbsent(historyListName(snapshot), limits.snapshotListBytesMax);
   }
 
-  async #readUpTo(name: Digest, bytes: number): Promise<Uint8Array | undefined> {
-    const open = (path: string): Promise<OpenFile> => this.#files.open(path, constants.O_RDONLY);
-    const file = await unlessAbsent(join(this.#directory, name), open, this.#files);
-    if (file === undefined) return undefined;
+  #unlessAbsent(name: Digest, bytes: number): Promise<Uint8Array | undefined> {
+    return unlessAbsent(
+      join(this.#directory, name),
+      () => this.#readUpTo(name, bytes),
+      this.#files,
+    );
+  }
+
+  async #readUpTo(name: Digest, bytes: number): Promise<Uint8Array> {
+    const file = await this.#files.open(join(this.#directory, name), constants.O_RDONLY);
     try {
       const content = Buffer.alloc(bytes);
       return content.subarray(0, (await file.read(content, 0, bytes, 0)).bytesRead);

@@ -69,18 +69,20 @@ export async function installSnapshot(
   await state.flushed();
 }
 
+/** Keeps the pieces of a newer snapshot, or a faulty source could undo that download with each old one that it has. */
 async function removeOtherSnapshots(
   { state, snapshots }: SnapshotStores,
   snapshot: EpochSnapshot,
 ): Promise<void> {
   const { sizes, isComplete } = await filesOf(snapshots, [snapshot]);
   if (!isComplete) return;
+  const newest = await filesOf(snapshots, [readSnapshotRef(state, logKeys.fetching) ?? []].flat());
   state.write([
     [logKeys.snapshot, undefined],
     [logKeys.unconfirmedSnapshot, undefined],
   ]);
   await snapshots.exclusively(() =>
-    snapshots.keepOnly(new Set(sizes.keys()), () => state.flushed()),
+    snapshots.keepOnly(new Set([...sizes.keys(), ...newest.sizes.keys()]), () => state.flushed()),
   );
 }
 

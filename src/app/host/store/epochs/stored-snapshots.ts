@@ -172,30 +172,47 @@ export function removeOrphanedPieces(
   { isBehind = false }: { isBehind?: boolean } = {},
 ): Promise<void> {
   const { state, snapshots } = stores;
-  return snapshots.exclusively(async () => {
-    if (!mayRemovePieces(stores)) return;
+  return withOwnFiles(stores, async (own, keepOnly) => {
     if (!isBehind && state.get(logKeys.fetching) !== undefined)
       state.write([[logKeys.fetching, undefined]]);
     const marked = [readSnapshotRef(state, logKeys.fetching) ?? []].flat();
     const fetched = await filesOf(snapshots, marked).catch(() => undefined);
-    const own = await filesOf(snapshots, storedSnapshots(state));
-    if (fetched === undefined || !own.isComplete) return;
-    const kept = new Set([...own.sizes.keys(), ...fetched.sizes.keys()]);
-    // After a crash, the state must not refer to a snapshot that is removed.
-    await snapshots.keepOnly(kept, () => state.flushed());
+    if (fetched !== undefined && own.isComplete) await keepOnly(fetched.sizes.keys());
   });
 }
 
-/** No list names the pieces of a snapshot that is being created, and a scheduled installation needs its own. */
-export function mayRemovePieces({ state, snapshots }: SnapshotStores): boolean {
-  return !snapshots.isCreating && state.get(logKeys.transfer) === undefined;
+/** The names and sizes of the files of some snapshots. It is not complete if a list is missing or damaged. */
+interface ListedFiles {
+  readonly sizes: ReadonlyMap<Digest, number>;
+  readonly isComplete: boolean;
 }
 
-/** Returns the names and sizes of all files of some snapshots. It is not complete if a list is missing or damaged. */
+/**
+ * Runs work that removes pieces. It gets the files of the stored snapshots, and a function that removes all files but
+ * those and the given ones. That function does nothing while a snapshot is being created, because no list names its
+ * pieces yet, or while an installation is scheduled.
+ */
+export function withOwnFiles<T>(
+  { state, snapshots }: SnapshotStores,
+  work: (own: ListedFiles, keepOnly: (others: Iterable<Digest>) => Promise<void>) => Promise<T>,
+): Promise<T> {
+  return snapshots.exclusively(async () => {
+    // The lock keeps a creation from beginning, but not from ending. So both facts are read at one moment.
+    const mayRemove = !snapshots.isCreating && state.get(logKeys.transfer) === undefined;
+    const own = await filesOf(snapshots, storedSnapshots(state));
+    return work(own, async (others) => {
+      const kept = new Set([...own.sizes.keys(), ...others]);
+      // After a crash, the state must not refer to a snapshot that is removed.
+      if (mayRemove) await snapshots.keepOnly(kept, () => state.flushed());
+    });
+  });
+}
+
+/** Reads the lists of some snapshots. */
 export async function filesOf(
   files: SnapshotFiles,
   snapshots: readonly SnapshotRef[],
-): Promise<{ readonly sizes: ReadonlyMap<Digest, number>; readonly isComplete: boolean }> {
+): Promise<ListedFiles> {
   const sizes = new Map<Digest, number>();
   let isComplete = true;
   for (const snapshot of snapshots) {
