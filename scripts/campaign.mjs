@@ -9,11 +9,15 @@ const { values } = parseArgs({
     seeds: { type: "string" },
   },
 });
-const [firstSeed, hours] = [Number(values.seed), Number(values.hours)];
+const [firstSeed, hours, count] = [values.seed, values.hours, values.seeds ?? 1].map(Number);
+if (!([firstSeed, count].every(Number.isSafeInteger) && firstSeed >= 0 && count > 0 && hours > 0)) {
+  console.error("smalti: --seed and --seeds take whole numbers, and --hours a positive number");
+  process.exit(2);
+}
 console.log(`seeds from ${firstSeed} on, for ${hours} h`);
 let reportedMs = performance.now();
 const result = await campaign({
-  jobs: seedsFrom(firstSeed, values.seeds === undefined ? undefined : Number(values.seeds)),
+  jobs: seedsFrom(firstSeed, values.seeds === undefined ? undefined : count),
   forMs: hours * 3_600_000,
   onSeed: (seed, done) => {
     if (seed.failure !== undefined)

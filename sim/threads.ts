@@ -8,6 +8,9 @@ const workerFile = fileURLToPath(new URL("./worker.js", import.meta.url));
 /** Number of jobs after which a thread is replaced: its memory is only released when it ends. */
 const jobsPerThread = 200;
 
+/** A job that takes longer is in an endless loop. The slowest seeds take a few minutes on a busy machine. */
+const jobMaxMs = 30 * 60_000;
+
 /**
  * Runs jobs in as many threads as there are cores (`worker.ts`), until `nextJob` returns undefined. `onEnd` gets each
  * job with its result, or with the error that ended its thread; a new thread then continues.
@@ -33,9 +36,10 @@ async function runInThread<Job, Result>(
       const job = nextJob();
       if (job === undefined) return false;
       worker.postMessage(job);
-      const result = await once(worker, "message").then(
+      const result = await once(worker, "message", { signal: AbortSignal.timeout(jobMaxMs) }).then(
         ([message]) => message as Result,
-        (error: Error) => error,
+        (error: Error) =>
+          error.name === "AbortError" ? new Error(`no result within ${jobMaxMs / 1000} s`) : error,
       );
       onEnd(job, result);
       if (result instanceof Error) return true;

@@ -253,7 +253,7 @@ const twins: Adversary = {
       world.scheduler.after(2000 + world.random.below(6000), repartition);
     };
     // All twins follow one schedule: they collude.
-    const [first] = world.plan.corrupt.keys();
+    const first = [...world.plan.corrupt.keys()].find((author) => isTwin(author as Author));
     if (first === writer.author) world.scheduler.after(500, repartition);
     else world.countMisbehaviour("twins");
   },

@@ -76,7 +76,7 @@ const divider = scriptedAdversary(
 
 const hoarder = scriptedAdversary(
   "hoarder",
-  "fills its quota of suspended blocks at some of the others with junk, then withholds from them blocks that all need",
+  "sends some of the others junk without parents, and withholds from them blocks that all need",
   (context) => {
     const isVictim = ({ ref }: Block, peer: Author): boolean =>
       (Math.floor(ref.round / 40) + peer) % 3 === 0;

@@ -194,7 +194,7 @@ const reopener: Adversary = {
       const { newView } = message.value;
       first ??= message.value;
       const outdated = { ...first.newView, view: newView.view };
-      const incomplete = { ...newView, changes: newView.changes.slice(1), certificate: undefined };
+      const incomplete = { ...newView, changes: newView.changes.slice(1) };
       const forgery = world.random.chance(0.5) ? outdated : incomplete;
       return [{ frame: encodePbftMessage({ type: "new-view", newView: forgery }) }, { frame }];
     });

@@ -96,6 +96,11 @@ export class World implements WorldContext {
         onLie: (tactic) => this.countMisbehaviour(`source ${tactic}`),
       });
     }
+    // A scripted writer has no store, so it starts from the responses of an honest one.
+    const honest = this.writers.find(({ isHonest }) => isHonest);
+    for (const { id, scripted, wrapServer } of this.writers)
+      if (scripted !== undefined && honest !== undefined)
+        this.http.listen(id, wrapServer(this.http.copyOf(honest.id)));
   }
 
   positionsOf(id: string): readonly number[] {

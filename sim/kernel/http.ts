@@ -60,6 +60,11 @@ export class SimHttp {
     this.#servers.set(id, server);
   }
 
+  /** Returns a server that responds as the host `id` would. */
+  copyOf(id: string): HttpServer {
+    return async (request) => this.#servers.get(id)?.(request) ?? "silence";
+  }
+
   /** Ends a host's process, and with it all its connections. */
   close(id: string): void {
     this.#servers.delete(id);

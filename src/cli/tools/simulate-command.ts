@@ -268,6 +268,10 @@ async function simulate(options: Options): Promise<void> {
   const { seed } = options;
   const fixed = planOptions(options);
   const plan = planOf(seed, fixed);
+  if (fixed.adversary !== undefined && fixed.cheats === undefined && plan.corrupt.size === 0)
+    printStderr(
+      `--adversary has no effect: the ${plan.n} writers of this seed tolerate no Byzantine one. Try --writers 4, or force one with --cheats 1.`,
+    );
   const timeline = new Timeline({
     fromMs: options.from,
     toMs: Math.max(options.from + 1, options.to),
@@ -324,11 +328,15 @@ function printOutcome(outcome: Outcome, timeline: Timeline): void {
         `an open fault of this algorithm, ${outcome.expected.fault}: ${outcome.expected.failure}`,
       ),
     );
-  if (outcome.failure === undefined)
+  if (outcome.failure !== undefined) printLine(pc.red(`FAILED ${outcome.failure}`));
+  else if (plan.corrupt.size > plan.rule.budget.f)
+    printLine(
+      pc.yellow("nothing forked; with more than f Byzantine writers, progress is not checked"),
+    );
+  else
     printLine(
       pc.green(
         "all invariants held, and the hosts converged and made progress once the network had healed",
       ),
     );
-  else printLine(pc.red(`FAILED ${outcome.failure}`));
 }
