@@ -14,7 +14,7 @@ import {
 import { epochOf, type SnapshotRef } from "../committee/index.ts";
 import { leafHash, verifyInclusion } from "../crypto/index.ts";
 import { decodeLeaf } from "../mirror/index.ts";
-import { isFromPastEpoch, type Trust, verifyCertified } from "./certified.ts";
+import { type Trust, verifyCertified } from "./certified.ts";
 
 /** Proves that the log names the state with which an epoch began. A quorum has it, and new hosts can start from it. */
 interface SnapshotOffer {
@@ -34,8 +34,7 @@ export function encodeOffer({ group, leafIndex, leaf, hashes, note }: SnapshotOf
 
 /**
  * Verifies an offer and returns the snapshot that it names, with the epoch that begins with it. Error codes: MALFORMED_*,
- * WRONG_GROUP, those of {@link verifyCertified}, WRONG_PROOF, OTHER_EPOCH if this network has no such epoch yet, or the
- * checkpoint is from before its newest.
+ * WRONG_GROUP, those of {@link verifyCertified}, WRONG_PROOF, OTHER_EPOCH if this network has no such epoch yet.
  */
 export function verifyOffer(
   trust: Trust,
@@ -62,8 +61,6 @@ export function verifyOffer(
     return fail("WRONG_GROUP", "the offer is from another network");
   const certified = verifyCertified(trust, note);
   if (!certified.ok) return certified;
-  if (isFromPastEpoch(trust.network, { logSize: certified.value.checkpoint.size }))
-    return fail("OTHER_EPOCH", "only a former committee vouches for the snapshot");
   const logEntry = { hash: leafHash(leaf), index: leafIndex };
   const decodedLeaf = decodeLeaf(leaf);
   if (!verifyInclusion(logEntry, certified.value.checkpoint, hashes) || !decodedLeaf.ok)

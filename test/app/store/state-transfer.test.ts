@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { constants } from "node:fs";
 import { describe, test } from "node:test";
-import { EpochWorld, SimDisk, SimStateStore } from "../../../sim/index.ts";
+import { decodeMessage, EpochWorld, SimDisk, SimStateStore } from "../../../sim/index.ts";
 import { SnapshotFiles } from "../../../src/app/host/store/epochs/snapshot-files.ts";
 import {
   certifiedSnapshotRecord,
@@ -167,10 +167,26 @@ describe("a host starts from the snapshot that a quorum named", () => {
     });
     const altered = verifyOffer(trust, encodeOffer({ ...offer, leaf: invented }));
     assert.ok(!altered.ok && altered.error.code === "WRONG_PROOF");
-    // The keys of a committee that has ended may have leaked.
-    world.change({ kind: "end-epoch" });
-    while (world.newest.network.epoch < 2) await world.run(500);
-    const late = verifyOffer({ ...trust, network: world.newest.network }, encodeOffer(offer));
-    assert.equal(!late.ok && late.error.code, "OTHER_EPOCH");
   });
+});
+
+test("a host that enters an epoch by its hop has the last checkpoint of the one before", async () => {
+  const world = new EpochWorld(1, { others: 0 });
+  const [first, second, faulty, absent] = world.hosts;
+  assert.ok(first && second && faulty && absent);
+  await world.boot();
+  absent.crash("kill");
+  // Only the faulty writer gets a quorum for that checkpoint. It takes no part in the next epoch.
+  faulty.fate = "withholds a cosignature";
+  faulty.outgoing = (frame) => {
+    const message = decodeMessage(frame);
+    const isEnding = faulty.machine?.state.membership.next !== undefined;
+    const isWithheld = isEnding && message.ok && message.value.type === "cosignature";
+    return isWithheld || faulty.epoch > 0 ? undefined : frame;
+  };
+  world.change({ kind: "end-epoch" });
+  for (let i = 0; i < 120 && first.epoch + second.epoch < 2; i++) await world.run(500);
+  await world.run(1000);
+  for (const { epoch, head, network } of [first, second])
+    assert.deepEqual([epoch, head?.due.size], [1, network.parent?.at.size]);
 });

@@ -107,7 +107,11 @@ export function successorWrites(
     const start = `${space}/${padded(state.commit.index + 1)}`;
     return [...store.range({ start, end: `${space}0` })].map(([key]) => [key, undefined] as const);
   });
+  const { size, note } = defined(at, "an epoch that was reached has a parent");
+  const lastCheckpoint = stateKeys.checkpoint(size);
   return [
+    // The hop may have come before the last cosignatures.
+    [lastCheckpoint, store.get(lastCheckpoint) ?? Buffer.from(note)],
     // Batches that the old committee ordered after its last commit are void.
     ...voidEntries,
     [logKeys.newestCertificate, undefined],
