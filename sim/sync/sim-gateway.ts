@@ -112,7 +112,9 @@ export class SimGateway {
       case checkpointEndpoint.route:
         return bodyOrNotFound(head && utf8(head.note));
       case snapshotOfferEndpoint.route:
-        return bodyOrNotFound(snapshotOffer({ state, archive }, { group: network.group, head }));
+        return bodyOrNotFound(
+          await snapshotOffer({ store, archive }, { group: network.group, head }),
+        );
       case snapshotPieceEndpoint.route:
         return bodyOrNotFound(
           await store.snapshots.find(params as ParamsOf<typeof snapshotPieceEndpoint>),

@@ -7,7 +7,7 @@ import {
   readHops,
 } from "../../../src/app/host/store/index.ts";
 import { logKeys } from "../../../src/app/host/store/keys.ts";
-import { snapshotOffer } from "../../../src/app/host/sync/index.ts";
+import { offerUnderHead } from "../../../src/app/host/sync/index.ts";
 import type { Log } from "../../../src/app/host/telemetry/index.ts";
 import { bigEndian, defined, type Result } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
@@ -56,7 +56,7 @@ async function build(): Promise<SecondEpoch> {
     if (source === undefined || newest.epoch === 0) continue;
     const { state, batches } = source;
     const archive = new Archive(state, newest);
-    const offer = snapshotOffer({ state, archive }, { group: newest.group, head });
+    const offer = offerUnderHead({ state, archive }, { group: newest.group, head });
     if (offer === undefined) continue;
     const [hop = assert.fail("the hop is stored")] = readHops(state, genesis, 0);
     const end = defined(newest.parent, "the first epoch").at.commit.index;

@@ -84,8 +84,8 @@ export function epochRoutes(server: FastifyInstance, current: () => EpochService
 
 /** Serves the snapshot with which an epoch began: its proof, its list of pieces, and the pieces. */
 function snapshotRoutes(server: FastifyInstance, current: () => EpochServices): void {
-  server.get(snapshotOfferEndpoint.route, (_, reply) => {
-    const offer = current().snapshots.offer();
+  server.get(snapshotOfferEndpoint.route, async (_, reply) => {
+    const offer = await current().snapshots.offer();
     if (offer === undefined)
       return refuseCode(reply, "NOT_FOUND", "this host has no state snapshot");
     return reply

@@ -13,8 +13,9 @@ import {
   readOfferedSnapshot,
   readUnconfirmedSnapshot,
   removeOrphanedPieces,
+  storeOffer,
 } from "../store/index.ts";
-import { type Heads, snapshotOffer } from "../sync/index.ts";
+import { type Heads, offerUnderHead, snapshotOffer } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /** Interval at which a host checks whether a quorum has named its snapshot, milliseconds. */
@@ -76,6 +77,7 @@ export class SnapshotService implements Service {
   async #createAndAdopt(): Promise<void> {
     const { store, network } = this.#deps;
     await this.#removeOrphans();
+    await this.#storeOffer();
     const ended = store.takeEnded();
     if (ended !== undefined) await this.#create(ended);
     this.#reportMissing();
@@ -155,8 +157,20 @@ export class SnapshotService implements Service {
         "the state of this host differs from that of a quorum; check it with: smalti fsck",
       );
     offerSnapshot(store.state, certified.digest === snapshot.digest ? snapshot : undefined);
+    await this.#storeOffer();
     await this.#removeOrphans();
     this.#reportMissing();
+  }
+
+  /** After a failure, the next start or epoch tries again. */
+  async #storeOffer(): Promise<void> {
+    const { store, heads, archive, network, log } = this.#deps;
+    const position = { group: network.group, head: heads.newest };
+    const offer = offerUnderHead({ state: store.state, archive }, position);
+    if (offer === undefined) return;
+    await storeOffer(store, offer).catch((error: unknown) =>
+      log.warn({ reason: String(error) }, "cannot store the proof of the snapshot"),
+    );
   }
 
   /** Drops the history before this epoch if the configuration says so, and the host offers the epoch's snapshot. */
@@ -169,12 +183,9 @@ export class SnapshotService implements Service {
   }
 
   /** Returns the proof that the stored snapshot belongs to the network; `undefined` if there is none. */
-  offer(): Uint8Array | undefined {
+  offer(): Promise<Uint8Array | undefined> {
     const { store, heads, archive, network } = this.#deps;
-    return snapshotOffer(
-      { state: store.state, archive },
-      { group: network.group, head: heads.newest },
-    );
+    return snapshotOffer({ store, archive }, { group: network.group, head: heads.newest });
   }
 
   /** Returns a piece of a snapshot, or its list of pieces. Error codes: NOT_FOUND. */

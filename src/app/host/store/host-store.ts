@@ -32,7 +32,7 @@ import {
   type StateStore,
   StorageError,
 } from "../../../io/ports/index.ts";
-import { epochSpans, successorWrites } from "./epochs/epoch-end.ts";
+import { epochSpans, hopCheckpointWrites, successorWrites } from "./epochs/epoch-end.ts";
 import type { EpochTrail } from "./epochs/epoch-trail.ts";
 import {
   encodeGroupEpoch,
@@ -281,6 +281,7 @@ export class HostStore {
 
   /** Returns the open resources, for the store of another epoch. This object must not be used afterwards. */
   async release(): Promise<StoreResources> {
+    this.takeEnded()?.entries.close();
     // The next epoch reads from the end of the log, so everything before must be durable.
     await this.#log.sync();
     await this.state.flushed();
@@ -293,6 +294,7 @@ export class HostStore {
   }
 
   async close(): Promise<void> {
+    this.takeEnded()?.entries.close();
     // Closing the state commits it.
     const closed = [this.#log, this.#guardFile, this.past, this.blobs].map((one) => one.close());
     await Promise.allSettled(closed);
@@ -474,8 +476,11 @@ export class HostStore {
     const isEpochChange =
       parent.group === network.group && network.parent?.at.refounded === undefined;
     if (isEpochChange) this.#endedState = await freezeEndedState(this.state, network);
+    // A host whose log has records of this epoch has lost a newer checkpoint, and must not serve an older one instead.
+    const isAtStart = !isBefore(from, this.#log.end);
     this.state.write([
       ...(isEpochChange ? successorWrites(this.state, network) : splitWrites(this.state, network)),
+      ...(isEpochChange && isAtStart ? hopCheckpointWrites(this.state, network) : []),
       [logKeys.group, encodeGroupEpoch(network)],
       [logKeys.replayFrom, encodeLogPosition(from)],
       [logKeys.epochStart, encodeLogPosition(from)],

@@ -9,8 +9,10 @@ import {
   type Archive,
   type CertifiedHead,
   certifiedSnapshotRecord,
+  type HostStore,
   readHops,
   readOfferedSnapshot,
+  readStoredOffer,
 } from "../store/index.ts";
 
 /** Returns the hops (epoch-change proofs) out of the epoch `from` and later ones, as many as fit a response. */
@@ -30,8 +32,22 @@ export function hopsResponse(
   return encode(hops);
 }
 
-/** Returns the proof that the stored snapshot belongs to the network; `undefined` if there is none. */
-export function snapshotOffer(
+/**
+ * Returns the proof that the stored snapshot belongs to the network; `undefined` if there is none. A host whose
+ * checkpoint does not include it, as after a rebuild, returns the proof that it has stored.
+ */
+export async function snapshotOffer(
+  {
+    store,
+    archive,
+  }: { readonly store: Pick<HostStore, "state" | "snapshots">; readonly archive: Archive },
+  position: { readonly group: Digest; readonly head: CertifiedHead | undefined },
+): Promise<Uint8Array | undefined> {
+  return offerUnderHead({ state: store.state, archive }, position) ?? readStoredOffer(store);
+}
+
+/** Proves the snapshot that this host offers under a checkpoint; `undefined` if that does not include it. */
+export function offerUnderHead(
   { state, archive }: { readonly state: StateStore; readonly archive: Archive },
   { group, head }: { readonly group: Digest; readonly head: CertifiedHead | undefined },
 ): Uint8Array | undefined {

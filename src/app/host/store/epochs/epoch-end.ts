@@ -107,11 +107,7 @@ export function successorWrites(
     const start = `${space}/${padded(state.commit.index + 1)}`;
     return [...store.range({ start, end: `${space}0` })].map(([key]) => [key, undefined] as const);
   });
-  const { size, note } = defined(at, "an epoch that was reached has a parent");
-  const lastCheckpoint = stateKeys.checkpoint(size);
   return [
-    // The hop may have come before the last cosignatures.
-    [lastCheckpoint, store.get(lastCheckpoint) ?? Buffer.from(note)],
     // Batches that the old committee ordered after its last commit are void.
     ...voidEntries,
     [logKeys.newestCertificate, undefined],
@@ -119,6 +115,16 @@ export function successorWrites(
     [stateKeys.certifiedState, startState],
     [stateKeys.mirror, startState],
   ];
+}
+
+/** Returns the write that stores the last checkpoint before an epoch. Its hop may come before its cosignatures. */
+export function hopCheckpointWrites(
+  store: Pick<StateStore, "get">,
+  { parent }: Network,
+): (readonly [string, Uint8Array])[] {
+  const { size, note } = defined(parent, "it is not the first epoch").at;
+  const key = stateKeys.checkpoint(size);
+  return store.get(key) === undefined ? [[key, Buffer.from(note)]] : [];
 }
 
 /**

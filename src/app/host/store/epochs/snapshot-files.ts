@@ -19,6 +19,14 @@ export function historyListName(snapshot: Digest): Digest {
   return sha256Text(`history ${snapshot}`);
 }
 
+/** Name of the file with an offer of a snapshot, which proves it after the state store has been lost. */
+export function offerName(snapshot: Digest): Digest {
+  return sha256Text(`offer ${snapshot}`);
+}
+
+/** An offer is a checkpoint, a leaf and up to 64 hashes. */
+const offerBytesMax = limits.noteBytesMax + 4096;
+
 function ifIntact(ref: SnapshotRef, content: Uint8Array | undefined): Uint8Array | undefined {
   return content?.length === ref.bytes && sha256(content) === ref.digest ? content : undefined;
 }
@@ -68,6 +76,11 @@ export class SnapshotFiles {
   /** Reads the file {@link historyListName}, unverified; `undefined` if it is missing. */
   readHistoryList(snapshot: Digest): Promise<Uint8Array | undefined> {
     return this.#unlessAbsent(historyListName(snapshot), limits.snapshotListBytesMax);
+  }
+
+  /** Reads the file {@link offerName}, unverified; `undefined` if it cannot be read. */
+  readOffer(snapshot: Digest): Promise<Uint8Array | undefined> {
+    return this.#readUpTo(offerName(snapshot), offerBytesMax).catch(() => undefined);
   }
 
   #unlessAbsent(name: Digest, bytes: number): Promise<Uint8Array | undefined> {

@@ -22,7 +22,7 @@ import {
 import type { FrozenState, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";
-import { historyListName, type SnapshotFiles } from "./snapshot-files.ts";
+import { historyListName, offerName, type SnapshotFiles } from "./snapshot-files.ts";
 import { type SnapshotControl, writePieces } from "./write-pieces.ts";
 
 /** A snapshot of the state with which an epoch began. */
@@ -158,7 +158,29 @@ export function offerSnapshot(state: StateStore, created: EpochSnapshot | undefi
   ]);
 }
 
-/** The snapshots that the state refers to. */
+/** Stores an offer of the snapshot that this host offers beside its pieces. */
+export async function storeOffer(
+  { state, snapshots }: SnapshotStores,
+  offer: Uint8Array,
+): Promise<void> {
+  const { digest: name } = defined(readOfferedSnapshot(state), "an offer is of a stored snapshot");
+  await snapshots.put({ digest: offerName(name) }, offer);
+  await snapshots.sync();
+}
+
+/** Returns what {@link storeOffer} has stored for the newest snapshot that has such a file. */
+export async function readStoredOffer({
+  state,
+  snapshots,
+}: SnapshotStores): Promise<Uint8Array | undefined> {
+  for (const { digest: name } of [...storedSnapshots(state)].reverse()) {
+    const offer = await snapshots.readOffer(name);
+    if (offer !== undefined) return offer;
+  }
+  return undefined;
+}
+
+/** The snapshots that the state refers to, the oldest first. */
 export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochSnapshot[] {
   return [readOfferedSnapshot(state) ?? [], readUnconfirmedSnapshot(state) ?? []].flat();
 }
@@ -221,7 +243,7 @@ export async function filesOf(
     isComplete &&= list.ok && history !== undefined;
     const pieces = [snapshot, ...(list.ok ? list.value.pieces : []), ...(history ?? [])];
     for (const { digest: name, bytes } of pieces) sizes.set(name, bytes);
-    sizes.set(historyListName(snapshot.digest), 0);
+    for (const nameOf of [historyListName, offerName]) sizes.set(nameOf(snapshot.digest), 0);
   }
   return { sizes, isComplete };
 }
@@ -289,13 +311,17 @@ export async function findCompleteSnapshots(
 
 /**
  * Returns the writes that register such snapshots again. A quorum must confirm the current epoch's snapshot once more.
+ * Of the others, it prefers one with an offer: an epoch may have ended before a quorum named its snapshot.
  */
-export function snapshotWrites(
+export async function snapshotWrites(
+  files: SnapshotFiles,
   snapshots: readonly EpochSnapshot[],
   currentEpoch: number,
-): readonly (readonly [string, Uint8Array | undefined])[] {
+): Promise<readonly (readonly [string, Uint8Array | undefined])[]> {
   const created = snapshots.find(({ epoch }) => epoch === currentEpoch);
-  const older = snapshots.find(({ epoch }) => epoch < currentEpoch);
+  const earlier = snapshots.filter(({ epoch }) => epoch < currentEpoch);
+  const offers = await Promise.all(earlier.map((one) => files.readOffer(one.digest)));
+  const older = earlier.find((_, i) => offers[i] !== undefined) ?? earlier[0];
   return [
     [logKeys.unconfirmedSnapshot, created && encodeSnapshotRef(created)],
     [logKeys.snapshot, older && encodeSnapshotRef(older)],
