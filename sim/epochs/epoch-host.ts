@@ -513,6 +513,7 @@ export class EpochHost implements EpochNode {
       new SnapshotService({
         ...{ network, store, history, nodeKey: this.member.nodeKey, log: silentLog },
         newest: stage.newest,
+        verifier: sync.verifier,
         archive: new Archive(store.state, network),
         heads: {
           get newest() {

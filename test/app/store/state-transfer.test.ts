@@ -5,18 +5,15 @@ import { describe, test } from "node:test";
 import { decodeMessage, EpochWorld, SimDisk, SimStateStore } from "../../../sim/index.ts";
 import { SnapshotFiles } from "../../../src/app/host/store/epochs/snapshot-files.ts";
 import {
-  Archive,
   certifiedSnapshotRecord,
   type EpochSnapshot,
   type HostStore,
   installSnapshot,
   readOfferedSnapshot,
   readPieceList,
-  readUnconfirmedSnapshot,
   scheduleInstall,
   unfinishedTransfer,
 } from "../../../src/app/host/store/index.ts";
-import { snapshotOffer } from "../../../src/app/host/sync/index.ts";
 import { type Digest, defined } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { inclusionProof } from "../../../src/core/crypto/index.ts";
@@ -24,7 +21,6 @@ import {
   cutSnapshot,
   decodeSnapshotRecord,
   encodeLeaf,
-  messageKinds,
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
 import { encodeOffer, verifyOffer } from "../../../src/core/proof/index.ts";
@@ -194,48 +190,3 @@ test("a host that enters an epoch by its hop has the last checkpoint of the one 
   for (const { epoch, head, network } of [first, second])
     assert.deepEqual([epoch, head?.due.size], [1, network.parent?.at.size]);
 });
-
-async function until(world: EpochWorld, holds: () => boolean): Promise<void> {
-  for (let i = 0; i < 600 && !holds(); i++) await world.run(100);
-  assert.ok(holds(), world.describe());
-}
-
-/** Rebuilds the state of the first host while no other host runs. Returns the epoch of the snapshot that it then proves. */
-async function offeredAfterRebuild(world: EpochWorld): Promise<number | undefined> {
-  const host = defined(world.hosts[0], "a host");
-  for (const one of world.hosts) one.crash("kill");
-  host.state.clear();
-  void host.boot();
-  await world.run(3000);
-  const { network, head } = host;
-  assert.equal(head, undefined, "it serves no older state as the newest");
-  const stores = {
-    store: defined(host.store, "it runs"),
-    archive: new Archive(host.state, network),
-  };
-  const offered = snapshotOffer(stores, { group: network.group, head });
-  await world.run(1000);
-  const offer = verifyOffer({ network, verifier: world.verifier }, (await offered) ?? Buffer.of());
-  return offer.ok ? offer.value.epoch : undefined;
-}
-
-for (const unnamed of [0, 2])
-  test(`a rebuilt host without a checkpoint offers its snapshot, after ${unnamed} that no quorum has named`, async () => {
-    const world = new EpochWorld(1, { others: 0 });
-    const [host, , silent, absent] = world.hosts;
-    assert.ok(host && silent && absent);
-    await world.boot();
-    absent.crash("kill");
-    world.change({ kind: "end-epoch" });
-    await until(world, () => readOfferedSnapshot(host.state)?.epoch === 1);
-    const submit = silent.submitControl.bind(silent);
-    silent.submitControl = (kind, bytes) =>
-      kind === messageKinds.transferred || submit(kind, bytes);
-    for (let epoch = 2; epoch < 2 + unnamed; epoch++) {
-      world.change({ kind: "end-epoch" });
-      await until(world, () => readUnconfirmedSnapshot(host.state)?.epoch === epoch);
-      await world.run(2000);
-    }
-    await world.run(1000);
-    assert.equal(await offeredAfterRebuild(world), 1);
-  });

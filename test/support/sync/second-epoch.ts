@@ -5,9 +5,10 @@ import {
   type HostStore,
   openHostStore,
   readHops,
+  readOfferedSnapshot,
 } from "../../../src/app/host/store/index.ts";
 import { logKeys } from "../../../src/app/host/store/keys.ts";
-import { offerUnderHead } from "../../../src/app/host/sync/index.ts";
+import { snapshotOffer } from "../../../src/app/host/sync/index.ts";
 import type { Log } from "../../../src/app/host/telemetry/index.ts";
 import { bigEndian, defined, type Result } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
@@ -53,10 +54,10 @@ async function build(): Promise<SecondEpoch> {
   for (let i = 0; i < 100; i++) {
     await world.run(200);
     const { store: source, network: newest, head } = world.newest;
-    if (source === undefined || newest.epoch === 0) continue;
+    if (source === undefined || readOfferedSnapshot(source.state) === undefined) continue;
     const { state, batches } = source;
     const archive = new Archive(state, newest);
-    const offer = offerUnderHead({ state, archive }, { group: newest.group, head });
+    const offer = await snapshotOffer({ store: source, archive }, { group: newest.group, head });
     if (offer === undefined) continue;
     const [hop = assert.fail("the hop is stored")] = readHops(state, genesis, 0);
     const end = defined(newest.parent, "the first epoch").at.commit.index;

@@ -1,6 +1,8 @@
 import { type Digest, fail, ok, type PublicKey, type Result } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
 import { encodeTransferred, messageKinds } from "../../../core/mirror/index.ts";
+import { verifyOffer } from "../../../core/proof/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
 import type { LoopClock, Role } from "../loop/index.ts";
@@ -13,9 +15,8 @@ import {
   readOfferedSnapshot,
   readUnconfirmedSnapshot,
   removeOrphanedPieces,
-  storeOffer,
 } from "../store/index.ts";
-import { type Heads, offerUnderHead, snapshotOffer } from "../sync/index.ts";
+import { type Heads, snapshotOffer } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /** Interval at which a host checks whether a quorum has named its snapshot, milliseconds. */
@@ -24,6 +25,7 @@ const pollEveryMs = 2000;
 interface SnapshotDeps {
   readonly network: Network;
   readonly newest: Network;
+  readonly verifier: Verifier;
   readonly history: Config["retain"]["history"];
   readonly nodeKey: PublicKey;
   readonly store: HostStore;
@@ -44,6 +46,8 @@ export class SnapshotService implements Service {
   #isStopped = false;
   #endPause: () => void = () => undefined;
   #running: Promise<void> = Promise.resolve();
+  /** The snapshot whose stored proof is known to be valid. */
+  #proven: Digest | undefined;
   /** Whether this host lacks the snapshot of an epoch that should have one. */
   isMissing = false;
 
@@ -77,9 +81,9 @@ export class SnapshotService implements Service {
   async #createAndAdopt(): Promise<void> {
     const { store, network } = this.#deps;
     await this.#removeOrphans();
-    await this.#storeOffer();
     const ended = store.takeEnded();
     if (ended !== undefined) await this.#create(ended);
+    await this.#storeOffer();
     this.#reportMissing();
     while (!this.#isStopped && readUnconfirmedSnapshot(store.state)?.epoch === network.epoch) {
       await this.#adopt();
@@ -87,6 +91,8 @@ export class SnapshotService implements Service {
       if (readUnconfirmedSnapshot(store.state) !== undefined) await this.#pause();
     }
     if (!this.#isStopped) await this.#dropHistory();
+    // After an installation, it takes a while until a checkpoint includes the snapshot.
+    while (!this.#isStopped && !(await this.#storeOffer())) await this.#pause();
   }
 
   /**
@@ -162,15 +168,25 @@ export class SnapshotService implements Service {
     this.#reportMissing();
   }
 
-  /** After a failure, the next start or epoch tries again. */
-  async #storeOffer(): Promise<void> {
-    const { store, heads, archive, network, log } = this.#deps;
-    const position = { group: network.group, head: heads.newest };
-    const offer = offerUnderHead({ state: store.state, archive }, position);
-    if (offer === undefined) return;
-    await storeOffer(store, offer).catch((error: unknown) =>
-      log.warn({ reason: String(error) }, "cannot store the proof of the snapshot"),
-    );
+  /** Stores a proof of the offered snapshot beside its pieces, unless a valid one is there. Returns whether it is done. */
+  async #storeOffer(): Promise<boolean> {
+    const { store, newest, verifier } = this.#deps;
+    const digest = readOfferedSnapshot(store.state)?.digest;
+    if (digest === undefined || digest === this.#proven) return true;
+    const isValid = (offer: Uint8Array | undefined): offer is Uint8Array =>
+      offer !== undefined && verifyOffer({ network: newest, verifier }, offer).ok;
+    if (!isValid(await store.snapshots.readOffer(digest))) {
+      const offer = await this.offer();
+      if (!isValid(offer)) return false;
+      // A disk that is full or failing is reported by the writes that matter more.
+      const isStored = await store.snapshots.putOffer(digest, offer).then(
+        () => true,
+        () => false,
+      );
+      if (!isStored) return false;
+    }
+    this.#proven = digest;
+    return true;
   }
 
   /** Drops the history before this epoch if the configuration says so, and the host offers the epoch's snapshot. */

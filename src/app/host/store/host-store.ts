@@ -32,7 +32,7 @@ import {
   type StateStore,
   StorageError,
 } from "../../../io/ports/index.ts";
-import { epochSpans, hopCheckpointWrites, successorWrites } from "./epochs/epoch-end.ts";
+import { epochSpans, firstCheckpointWrite, successorWrites } from "./epochs/epoch-end.ts";
 import type { EpochTrail } from "./epochs/epoch-trail.ts";
 import {
   encodeGroupEpoch,
@@ -480,7 +480,7 @@ export class HostStore {
     const isAtStart = !isBefore(from, this.#log.end);
     this.state.write([
       ...(isEpochChange ? successorWrites(this.state, network) : splitWrites(this.state, network)),
-      ...(isEpochChange && isAtStart ? hopCheckpointWrites(this.state, network) : []),
+      ...(isAtStart ? [firstCheckpointWrite(network)] : []),
       [logKeys.group, encodeGroupEpoch(network)],
       [logKeys.replayFrom, encodeLogPosition(from)],
       [logKeys.epochStart, encodeLogPosition(from)],

@@ -48,10 +48,8 @@ export {
   offerSnapshot,
   readOfferedSnapshot,
   readPieceList,
-  readStoredOffer,
   readUnconfirmedSnapshot,
   removeOrphanedPieces,
-  storeOffer,
 } from "./epochs/stored-snapshots.ts";
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";

@@ -19,7 +19,7 @@ export { MessageFeed } from "./message-feed.ts";
 export { fetchOlderHead } from "./older-head.ts";
 export { PeerRequestQueue } from "./peer-request-queue.ts";
 export { readBack } from "./read-back.ts";
-export { hopsResponse, offerUnderHead, snapshotOffer } from "./serving.ts";
+export { hopsResponse, snapshotOffer } from "./serving.ts";
 export { SourceKeys } from "./source-keys.ts";
 export { SourceOpinions } from "./source-opinions.ts";
 export type { Contact, SourceSettings, SyncRole } from "./sync-epoch.ts";

@@ -12,7 +12,6 @@ import {
   type HostStore,
   readHops,
   readOfferedSnapshot,
-  readStoredOffer,
 } from "../store/index.ts";
 
 /** Returns the hops (epoch-change proofs) out of the epoch `from` and later ones, as many as fit a response. */
@@ -33,7 +32,7 @@ export function hopsResponse(
 }
 
 /**
- * Returns the proof that the stored snapshot belongs to the network; `undefined` if there is none. A host whose
+ * Returns the proof that the offered snapshot belongs to the network; `undefined` if there is none. A host whose
  * checkpoint does not include it, as after a rebuild, returns the proof that it has stored.
  */
 export async function snapshotOffer(
@@ -41,21 +40,15 @@ export async function snapshotOffer(
     store,
     archive,
   }: { readonly store: Pick<HostStore, "state" | "snapshots">; readonly archive: Archive },
-  position: { readonly group: Digest; readonly head: CertifiedHead | undefined },
-): Promise<Uint8Array | undefined> {
-  return offerUnderHead({ state: store.state, archive }, position) ?? readStoredOffer(store);
-}
-
-/** Proves the snapshot that this host offers under a checkpoint; `undefined` if that does not include it. */
-export function offerUnderHead(
-  { state, archive }: { readonly state: StateStore; readonly archive: Archive },
   { group, head }: { readonly group: Digest; readonly head: CertifiedHead | undefined },
-): Uint8Array | undefined {
-  const stored = readOfferedSnapshot(state);
-  if (stored === undefined || head === undefined) return undefined;
-  const certified = certifiedSnapshotRecord(state, { epoch: stored.epoch, size: head.due.size });
+): Promise<Uint8Array | undefined> {
+  const stored = readOfferedSnapshot(store.state);
+  if (stored === undefined) return undefined;
+  const size = head?.due.size ?? 0;
+  const certified = certifiedSnapshotRecord(store.state, { epoch: stored.epoch, size });
   const leaf = certified && archive.leaf(certified.leaf);
-  if (certified === undefined || leaf === undefined) return undefined;
-  const hashes = inclusionProof(certified.leaf, head.due.size, archive.hashes);
+  if (head === undefined || certified === undefined || leaf === undefined)
+    return store.snapshots.readOffer(stored.digest);
+  const hashes = inclusionProof(certified.leaf, size, archive.hashes);
   return encodeOffer({ group, leafIndex: certified.leaf, leaf, hashes, note: head.note });
 }

@@ -117,14 +117,10 @@ export function successorWrites(
   ];
 }
 
-/** Returns the write that stores the last checkpoint before an epoch. Its hop may come before its cosignatures. */
-export function hopCheckpointWrites(
-  store: Pick<StateStore, "get">,
-  { parent }: Network,
-): (readonly [string, Uint8Array])[] {
+/** Returns the write that stores the checkpoint with which an epoch or group begins. Clients get it until the next one. */
+export function firstCheckpointWrite({ parent }: Network): readonly [string, Uint8Array] {
   const { size, note } = defined(parent, "it is not the first epoch").at;
-  const key = stateKeys.checkpoint(size);
-  return store.get(key) === undefined ? [[key, Buffer.from(note)]] : [];
+  return [stateKeys.checkpoint(size), Buffer.from(note)];
 }
 
 /**

@@ -83,6 +83,11 @@ export class SnapshotFiles {
     return this.#readUpTo(offerName(snapshot), offerBytesMax).catch(() => undefined);
   }
 
+  async putOffer(snapshot: Digest, offer: Uint8Array): Promise<void> {
+    await this.put({ digest: offerName(snapshot) }, offer);
+    await this.sync();
+  }
+
   #unlessAbsent(name: Digest, bytes: number): Promise<Uint8Array | undefined> {
     return unlessAbsent(
       join(this.#directory, name),

@@ -54,8 +54,6 @@ export function splitWrites(store: StateStore, network: Network): Writes {
     ...(isRefounded
       ? [[stateKeys.certifiedState, encodeState(stateAtRefounding(certified, network))] as const]
       : []),
-    // Clients get this checkpoint until the new committee has certified another one.
-    [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
     [logKeys.newestCertificate, undefined],
     // New hosts of a refounded network begin with a snapshot of an earlier epoch.
     ...(isRefounded

@@ -1,4 +1,4 @@
-import { bigEndian, equalBytes, fail } from "../../../../core/base/index.ts";
+import { bigEndian, defined, equalBytes, fail } from "../../../../core/base/index.ts";
 import {
   epochOf,
   lineageOf,
@@ -22,6 +22,7 @@ import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
 import { readMirrorState } from "../stored-state.ts";
 import { EntryReplacer, writeEntries } from "./entry-replacer.ts";
+import { firstCheckpointWrite } from "./epoch-end.ts";
 import { encodeGroupEpoch, readGroupEpoch } from "./group-epoch.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
 import {
@@ -54,12 +55,11 @@ export async function installSnapshot(
   for (const key of [logKeys.batch, logKeys.certificate])
     await removeKeys(state, { start: key(lastExecutedBatch(state) + 1), end: key(2 ** 47) });
   const { ended, encoded, next } = await restoreSnapshot(stores, source);
-  const { at, network } = next;
   state.write([
     [stateKeys.mirror, encoded],
     [stateKeys.certifiedState, undefined],
-    [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
-    [logKeys.group, encodeGroupEpoch(network)],
+    firstCheckpointWrite(defined(epochOf(source.newest, source.snapshot.epoch), "it was restored")),
+    [logKeys.group, encodeGroupEpoch(next.network)],
     [logKeys.snapshot, encodeSnapshotRef(source.snapshot)],
     [logKeys.past, lastBeforeGap],
     [stateKeys.firstHeight, bigEndian(ended.height, 6)],

@@ -158,29 +158,7 @@ export function offerSnapshot(state: StateStore, created: EpochSnapshot | undefi
   ]);
 }
 
-/** Stores an offer of the snapshot that this host offers beside its pieces. */
-export async function storeOffer(
-  { state, snapshots }: SnapshotStores,
-  offer: Uint8Array,
-): Promise<void> {
-  const { digest: name } = defined(readOfferedSnapshot(state), "an offer is of a stored snapshot");
-  await snapshots.put({ digest: offerName(name) }, offer);
-  await snapshots.sync();
-}
-
-/** Returns what {@link storeOffer} has stored for the newest snapshot that has such a file. */
-export async function readStoredOffer({
-  state,
-  snapshots,
-}: SnapshotStores): Promise<Uint8Array | undefined> {
-  for (const { digest: name } of [...storedSnapshots(state)].reverse()) {
-    const offer = await snapshots.readOffer(name);
-    if (offer !== undefined) return offer;
-  }
-  return undefined;
-}
-
-/** The snapshots that the state refers to, the oldest first. */
+/** The snapshots that the state refers to. */
 export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochSnapshot[] {
   return [readOfferedSnapshot(state) ?? [], readUnconfirmedSnapshot(state) ?? []].flat();
 }
@@ -310,20 +288,21 @@ export async function findCompleteSnapshots(
 }
 
 /**
- * Returns the writes that register such snapshots again. A quorum must confirm the current epoch's snapshot once more.
- * Of the others, it prefers one with an offer: an epoch may have ended before a quorum named its snapshot.
+ * Returns the writes that register such snapshots again, once the state is restored to the end of the previous epoch.
+ * The newest that a quorum has named is offered. Only a stored offer shows that for the current epoch's.
  */
 export async function snapshotWrites(
-  files: SnapshotFiles,
+  { state, snapshots: files }: SnapshotStores,
   snapshots: readonly EpochSnapshot[],
   currentEpoch: number,
 ): Promise<readonly (readonly [string, Uint8Array | undefined])[]> {
-  const created = snapshots.find(({ epoch }) => epoch === currentEpoch);
-  const earlier = snapshots.filter(({ epoch }) => epoch < currentEpoch);
-  const offers = await Promise.all(earlier.map((one) => files.readOffer(one.digest)));
-  const older = earlier.find((_, i) => offers[i] !== undefined) ?? earlier[0];
+  const current = snapshots.find(({ epoch }) => epoch === currentEpoch);
+  const hasOffer = current !== undefined && (await files.readOffer(current.digest)) !== undefined;
+  const isNamed = ({ epoch, digest: name }: EpochSnapshot): boolean =>
+    certifiedSnapshotRecord(state, { epoch, size: Number.POSITIVE_INFINITY })?.digest === name;
+  const [offered, created] = hasOffer ? [current] : [snapshots.find(isNamed), current];
   return [
     [logKeys.unconfirmedSnapshot, created && encodeSnapshotRef(created)],
-    [logKeys.snapshot, older && encodeSnapshotRef(older)],
+    [logKeys.snapshot, offered && encodeSnapshotRef(offered)],
   ];
 }

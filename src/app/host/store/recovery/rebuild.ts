@@ -136,7 +136,7 @@ async function rebuild(
       "INCOMPLETE",
       `this disk has neither a snapshot nor the batches that lead to epoch ${network.epoch}`,
     );
-  const registered = await snapshotWrites(store.snapshots, snapshots, network.epoch);
+  const registered = await snapshotWrites(store, snapshots, network.epoch);
   // No checkpoint is restored, because clients would get an old state as the newest.
   store.state.write(trail.entries, registered, [
     [stateKeys.mirror, encodeState(ended)],
