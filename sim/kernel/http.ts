@@ -24,7 +24,7 @@ export type HttpServer = (request: HttpRequest) => Promise<HttpReply>;
 interface HttpObserver {
   onRequest(from: string): void;
   /** A server begins to send a response. */
-  onReply(from: string, to: string, reply: HttpReply): void;
+  onReply(from: string, request: HttpRequest, reply: HttpReply): void;
   /** Returns what to give to the client in place of a body that has arrived. */
   onBody(from: string, to: string, body: Uint8Array): Uint8Array;
 }
@@ -92,7 +92,7 @@ export class SimHttp {
 
   async #serve(id: string, request: HttpRequest): Promise<HttpReply | undefined> {
     const reply = await this.#servers.get(id)?.(request);
-    if (reply !== undefined) this.observer?.onReply(id, request.from, reply);
+    if (reply !== undefined) this.observer?.onReply(id, request, reply);
     return reply;
   }
 }

@@ -1,9 +1,10 @@
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { snapshotPieceEndpoint } from "../../src/app/shared/api/index.ts";
 import { assert, defined } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import type { Fail } from "./checks.ts";
-import type { HttpReply, SimHttp } from "./http.ts";
+import type { HttpReply, HttpRequest, SimHttp } from "./http.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 /** Smaller frames and responses are only counted. */
@@ -83,7 +84,7 @@ class Meter {
   sentBytes = 0;
   /** Its links that have come up. A new link to a peer may repeat what the old one lost. */
   links = 0;
-  /** Process, epoch and digest of a large response → how often honest sources have sent it. */
+  /** Process, epoch and digest of a large response or a piece → how often honest sources have sent it. */
   readonly responses = new Map<string, number>();
   window = { incarnation: 0, checks: 0, frames: 0, bytes: 0, requests: 0, items: 0 };
 
@@ -142,7 +143,7 @@ export class Usage {
     this.#world = world;
     world.http.observer = {
       onRequest: (from) => void this.#meter(from).window.requests++,
-      onReply: (from, to, reply) => this.#onReply(from, to, reply),
+      onReply: (from, request, reply) => this.#onReply(from, request, reply),
       onBody: (from, to, body) => this.#meter(to).track(body, this.#isHonest(from)),
     };
   }
@@ -173,9 +174,10 @@ export class Usage {
     return this.#meter(to).track(frame, this.#isHonest(from));
   }
 
-  #onReply(from: string, to: string, reply: HttpReply): void {
-    if (reply === "silence" || !("body" in reply) || reply.body.length < largeBytes) return;
-    if (!this.#isHonest(to)) return;
+  #onReply(from: string, { from: to, route }: HttpRequest, reply: HttpReply): void {
+    if (reply === "silence" || !("body" in reply) || !this.#isHonest(to)) return;
+    // With small limits, a snapshot has hundreds of small pieces.
+    if (reply.body.length < largeBytes && route !== snapshotPieceEndpoint.route) return;
     const { host, responses } = this.#meter(to);
     const key = `${host.processAndEpoch ?? host.incarnation} ${sha256(reply.body)}`;
     const count = (responses.get(key) ?? 0) + Number(this.#isHonest(from));
