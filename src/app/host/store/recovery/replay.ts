@@ -75,8 +75,7 @@ function hasBatches({ batches }: HostStore, after: number, { commit }: EpochEnd)
 }
 
 /**
- * Executes the epochs of a replay plan again, and returns the final state. After a crash it starts over, unless only
- * the last epoch is left.
+ * Executes the epochs of a replay plan again, and returns the final state. After a crash it starts over.
  */
 export async function replayEpochs(
   store: HostStore,
@@ -106,7 +105,6 @@ export async function replayEpochs(
       // A restart during the replay needs nothing from the write-ahead log, whose newest batches do not follow this
       // state.
       [logKeys.replayFrom, state.get(logKeys.logEnd)],
-      ...(next === undefined ? [[logKeys.rewinding, undefined] as const] : []),
     ]);
     await state.flushed();
     ended =
@@ -115,7 +113,10 @@ export async function replayEpochs(
         : await replayEpoch(store, network, next ?? at, verifier);
   }
   assert(ended !== undefined, "a replay plan has an epoch");
-  state.write([[stateKeys.certifiedState, encodeState(ended)]]);
+  state.write([
+    [stateKeys.certifiedState, encodeState(ended)],
+    [logKeys.rewinding, undefined],
+  ]);
   await state.flushed();
   return ended;
 }
