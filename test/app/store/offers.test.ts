@@ -1,13 +1,13 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EpochWorld, refound } from "../../sim/index.ts";
-import { Archive, readOfferedSnapshot } from "../../src/app/host/store/index.ts";
-import { snapshotOffer } from "../../src/app/host/sync/index.ts";
-import { defined, Prng } from "../../src/core/base/index.ts";
-import { messageKinds } from "../../src/core/mirror/index.ts";
-import { verifyOffer } from "../../src/core/proof/index.ts";
-import { draws } from "../support/scope.ts";
+import { EpochWorld, refound } from "../../../sim/index.ts";
+import { Archive, readOfferedSnapshot } from "../../../src/app/host/store/index.ts";
+import { snapshotOffer } from "../../../src/app/host/sync/index.ts";
+import { defined, Prng } from "../../../src/core/base/index.ts";
+import { messageKinds } from "../../../src/core/mirror/index.ts";
+import { verifyOffer } from "../../../src/core/proof/index.ts";
+import { draws } from "../../support/scope.ts";
 
 type Host = EpochWorld["hosts"][number];
 
