@@ -79,6 +79,8 @@ export class FaultyMirror {
       return;
     }
     if (this.fault !== "slow") return void answer.end(body);
+    // The client may have left while the origin answered. No "close" would then end the timer.
+    if (answer.destroyed) return;
     // One byte per second exceeds the time-out of every tool.
     let at = 0;
     const timer = setInterval(() => {
