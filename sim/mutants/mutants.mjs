@@ -1586,8 +1586,8 @@ export const mutants = [
   },
   {
     file: "app/host/store/epochs/snapshot-files.js",
-    find: "content?.length === bytes && sha256(content) === digest",
-    put: "content?.length === bytes",
+    find: "content?.length === ref.bytes && sha256(content) === ref.digest",
+    put: "content?.length === ref.bytes",
     says: "a piece that the disk or a server bent is taken",
   },
   {

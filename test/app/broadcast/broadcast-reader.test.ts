@@ -168,9 +168,12 @@ describe("a reader goes on where it was", () => {
     await Promise.all(net.hosts.map((host) => host.start()));
     await endEpoch();
     const first = order.length;
-    const isGone = async (server: string): Promise<boolean> =>
-      (await fetch(`${server}/.smalti/v1/commits?after=0&wait=0&epoch=0&known=${epoch}`)).status ===
-      410;
+    // A host drops older epochs when it starts, and the last one once it offers the next snapshot.
+    const isGone = (server: string): Promise<boolean> =>
+      read(new BroadcastReader({ trust: net.trust, servers: [server] }), 1).then(
+        () => false,
+        (error: Error) => error.message.includes(`start at message ${first} or later`),
+      );
     const areGone = async (): Promise<boolean> =>
       (await Promise.all(net.writers.map(isGone))).every(Boolean);
     await until(areGone, 30_000, "all dropped the first epochs");

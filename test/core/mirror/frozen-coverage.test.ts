@@ -34,7 +34,7 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   "accountability/verdict": { reason: splitEvidence, neverRun: ["judge"] },
   "mirror/keys": {
     reason: outside,
-    neverRun: ["knownSkips", "hop", "fileAt", "fileNamed", "fileNames", "shortHash"],
+    neverRun: ["knownSkips", "checkpoint", "hop", "fileAt", "fileNamed", "fileNames", "shortHash"],
   },
   "mirror/leaves": {
     reason: "no batch writes the leaf of a refounding, so execution never decodes it",
