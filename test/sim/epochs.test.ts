@@ -22,8 +22,10 @@ import { messageKinds, signAppend } from "../../src/core/mirror/index.ts";
 import { verifyCertified, verifyHop } from "../../src/core/proof/index.ts";
 
 async function untilEpoch(world: EpochWorld, epoch: number): Promise<void> {
-  for (let i = 0; i < 400 && world.writers.some((host) => host.epoch < epoch); i++)
-    await world.run(50);
+  // A host is no writer while it opens an epoch, and all may do so at once.
+  const isBehind = (): boolean =>
+    world.writers.length === 0 || world.writers.some((host) => host.epoch < epoch);
+  for (let i = 0; i < 400 && isBehind(); i++) await world.run(50);
   assert.deepEqual(world.failed, []);
   assert.ok(world.newest.epoch >= epoch, `the network is in epoch ${world.newest.epoch}`);
 }

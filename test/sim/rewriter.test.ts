@@ -29,7 +29,7 @@ for (const consensus of ["dag", "pbft", "collector"] as const)
     assert.ok(frames.every(isResized));
   });
 
-function blockIn(frame: Uint8Array) {
+function decodedBlock(frame: Uint8Array) {
   const message = decodeMessage(frame);
   if (!message.ok || message.value.type !== "block") return undefined;
   const block = blockFromWire(message.value.wire);
@@ -37,12 +37,12 @@ function blockIn(frame: Uint8Array) {
 }
 
 test("the rewriter alters each field of a block, keeps the block well-formed, and signs it", async () => {
-  const frames = (await framesOf("dag")).filter((frame) => blockIn(frame)?.segments.length);
+  const frames = (await framesOf("dag")).filter((frame) => decodedBlock(frame)?.segments.length);
   const rewriter = new Rewriter(new Prng(1));
   const altered = new Set<string>();
   for (let i = 0; i < 2000; i++) {
     const frame = frames[i % frames.length] ?? assert.fail();
-    const [old = assert.fail(), next] = [frame, rewriter.rewrite(frame, [5])].map(blockIn);
+    const [old = assert.fail(), next] = [frame, rewriter.rewrite(frame, [5])].map(decodedBlock);
     if (next === undefined || !equalBytes(next.signed.signature, forgedSignature)) continue;
     for (const [name, value] of Object.entries(old.header))
       if (!isDeepStrictEqual(value, Reflect.get(next.header, name))) altered.add(name);
