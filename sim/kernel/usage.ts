@@ -24,7 +24,7 @@ const releasedLateMax = 8;
 const overheadBytes = 500_000;
 
 /** What a host may keep at the end, and what it may add for each writer of its committee. */
-const heapBytes = { free: 1_000_000, perWriter: 500_000 };
+const heapBytes = { free: 1_000_000, perWriter: 750_000 };
 /** What a collection may free besides, such as compiled code. */
 const noiseBytes = 4_000_000;
 
