@@ -287,7 +287,7 @@ const sharedFaults: Faults<Exclude<SharedCheck, "I8" | "U-retained">> = {
       fresh(() => {
         const keep = leak();
         return inputs(writers, (input, machine) => {
-          if (input.type === "message") keep(machine, Array(20_000).fill(0.5));
+          if (input.type === "message") keep(machine, Array(40_000).fill(0.5));
           return input;
         });
       }),
