@@ -48,6 +48,7 @@ export class SnapshotService implements Service {
   #running: Promise<void> = Promise.resolve();
   /** The snapshot whose stored proof is known to be valid. */
   #proven: Digest | undefined;
+  #hasWarned = false;
   /** Whether this host lacks the snapshot of an epoch that should have one. */
   isMissing = false;
 
@@ -170,7 +171,7 @@ export class SnapshotService implements Service {
 
   /** Stores a proof of the offered snapshot beside its pieces, unless a valid one is there. Returns whether it is done. */
   async #storeOffer(): Promise<boolean> {
-    const { store, newest, verifier } = this.#deps;
+    const { store, newest, verifier, log } = this.#deps;
     const digest = readOfferedSnapshot(store.state)?.digest;
     if (digest === undefined || digest === this.#proven) return true;
     const isValid = (offer: Uint8Array | undefined): offer is Uint8Array =>
@@ -178,12 +179,15 @@ export class SnapshotService implements Service {
     if (!isValid(await store.snapshots.readOffer(digest))) {
       const offer = await this.offer();
       if (!isValid(offer)) return false;
-      // A disk that is full or failing is reported by the writes that matter more.
-      const isStored = await store.snapshots.putOffer(digest, offer).then(
-        () => true,
-        () => false,
-      );
-      if (!isStored) return false;
+      try {
+        await store.snapshots.putOffer(digest, offer);
+      } catch (error) {
+        // The host tries again at every poll.
+        if (!this.#hasWarned)
+          log.warn({ reason: String(error) }, "cannot store the proof of the snapshot");
+        this.#hasWarned = true;
+        return false;
+      }
     }
     this.#proven = digest;
     return true;

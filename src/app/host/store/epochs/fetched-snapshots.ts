@@ -35,6 +35,7 @@ export function allotSpace(
 ): Promise<Allotment> {
   const { state, snapshots: files } = stores;
   return withOwnFiles(stores, async ({ sizes: own }, keepOnly) => {
+    // Bound: one offer for each known source, one for all strangers, and the newest; `snapshotPiecesMax` for each list.
     const candidates = new Map<Digest, Sizes>();
     for (const snapshot of candidatesAmong(state, offered))
       candidates.set(snapshot.digest, (await filesOf(files, [snapshot])).sizes);
