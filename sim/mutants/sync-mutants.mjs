@@ -51,6 +51,20 @@ export const syncMutants = [
     test: "core/sync/visits",
   },
   {
+    file: "app/host/sync/catch-up.js",
+    find: "epoch.role.commits.onNoRange(effect)",
+    put: "undefined",
+    says: "sync: a writer waits for ranges forever, and never fetches over its links",
+    test: "sim/catch-up",
+  },
+  {
+    file: "core/broadcast/range-wait.js",
+    find: "this.#failed.size <= this.#f",
+    put: "this.#failed.size < this.#f",
+    says: "sync: f faulty writers make a writer fetch its gap over its links too",
+    test: "core/broadcast/range-wait",
+  },
+  {
     file: "core/sync/sync-loop.js",
     find: 'this.#effects.push({ type: "withheld" });',
     put: ";",

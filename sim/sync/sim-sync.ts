@@ -54,7 +54,7 @@ export interface SimEpoch
   readonly newest?: Network;
   readonly store: HostStore;
   readonly machine: WriterHost | FollowerHost;
-  readonly push: (input: Extract<FollowerInput, { type: "commits" }>) => void;
+  readonly push: (input: FollowerInput) => void;
   readonly isWriter: boolean;
   readonly isHalted?: boolean;
   readonly replayMax?: number;

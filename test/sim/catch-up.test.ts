@@ -84,3 +84,30 @@ test("a joining host with an old checkpoint is ready only once it has reached th
   assert.deepEqual(world.failed, []);
   assert.ok((joiner.head?.due.size ?? 0) >= size, `${joiner.head?.due.size} of ${size} leaves`);
 });
+
+for (const [consensus, lag] of [
+  ["dag", 40],
+  ["pbft", 3],
+] as const)
+  test(`${consensus}: a writer that gets no batches over HTTP fetches its gap over its links`, async () => {
+    const world = new EpochWorld(1, { consensus });
+    const [host, peer] = [world.host("h3"), world.host("h0")];
+    const lastCommitOf = ({ machine }: typeof host): number => machine?.state.commit.index ?? 0;
+    await world.boot();
+    await world.run(2000);
+    const goal = lastCommitOf(peer) + lag;
+    host.crash("kill");
+    while (lastCommitOf(peer) < goal) {
+      world.send();
+      await world.run(500);
+    }
+    // Running writers of the DAG push their own blocks unasked.
+    world.host("h2").crash("kill");
+    for (const { name } of world.hosts) world.http.listen(name, async () => "silence");
+    void host.boot();
+    await world.run(10_000);
+    assert.ok(lastCommitOf(host) < goal, "it waits for the responses");
+    await world.run(50_000);
+    assert.ok(lastCommitOf(host) >= goal, world.describe());
+    assert.deepEqual(world.failed, []);
+  });

@@ -25,26 +25,30 @@ export class BlockSynchroniser<Name> {
   /** Peer → how many broadcast requests it has responded to, or that a lost link has voided. Bound: one counter per writer. */
   readonly #broadcastResponses = new Map<Author, number>();
   readonly windows: RequestWindows;
-  readonly rangeWait: RangeWait = new RangeWait();
+  readonly rangeWait: RangeWait;
   #isDirty = false;
 
   /**
    * `keyOf` returns a unique key for a name, and `graceMs` the time until a missing record is requested. With a
-   * `windowSize`, every response must reach {@link settleRequest}, and every lost link {@link forget}.
+   * `windowSize`, every response must reach {@link settleRequest}, and every lost link {@link forget}. `f` writers may
+   * be Byzantine.
    */
   constructor(
     random: Prng,
     keyOf: (name: Name) => string,
     {
+      f = 0,
       graceMs = () => 0,
       retryMs = { first: 400, longest: 30_000 },
       windowSize = Infinity,
     }: {
+      readonly f?: number;
       readonly graceMs?: (name: Name) => number;
       readonly retryMs?: RetryMs;
       readonly windowSize?: number;
     } = {},
   ) {
+    this.rangeWait = new RangeWait(f);
     this.windows = new RequestWindows({ size: windowSize, timeoutMs: 2000 });
     this.#fetcher = new Fetcher(random, retryMs, (peer) => this.windows.stateOf(peer));
     this.#keyOf = keyOf;
@@ -89,7 +93,7 @@ export class BlockSynchroniser<Name> {
     const names = new Map(missing.map((name) => [this.#keyOf(name), name]));
     for (const key of this.#referrers.keys()) if (!names.has(key)) this.#referrers.delete(key);
     assert(this.#referrers.size <= names.size, "only missing records have a source");
-    this.#isDirty = nowMs < this.rangeWait.untilMs;
+    this.#isDirty = this.rangeWait.isWaiting;
     if (this.#isDirty) return [];
     const items = [...names].map(([key, name], rank) => ({
       key,
@@ -139,9 +143,9 @@ export class BlockSynchroniser<Name> {
     return true;
   }
 
-  /** When to call {@link requests} again; `undefined` if nothing is missing. */
+  /** When to call {@link requests} again; `undefined` if nothing is missing, or ranges are awaited. */
   wakeAtMs(nowMs: number): number | undefined {
-    if (nowMs < this.rangeWait.untilMs) return this.rangeWait.untilMs;
+    if (this.rangeWait.isWaiting) return undefined;
     const dueMs = this.#fetcher.nextAtMs;
     return dueMs === undefined ? undefined : Math.max(dueMs, nowMs + minWaitMs);
   }

@@ -10,6 +10,12 @@ import type { Certificate, LogRecord, RecordName } from "./record.ts";
  */
 export type Pace = "full" | "slow" | "paused";
 
+/** A request to `peer`, begun `tookMs` ago, has brought no batches: it failed, or the response was empty or invalid. */
+export interface NoRange {
+  readonly peer: Author;
+  readonly tookMs: number;
+}
+
 /** Inputs of a consensus algorithm, from its host. */
 export type ConsensusInput =
   /** Once, after construction: the algorithm decides what the recovered records allow. */
@@ -130,6 +136,8 @@ export interface Consensus {
    * `Protocol.verifyRange`. An algorithm without this method must catch up over its links.
    */
   stepRange?(range: BatchRange, nowMs: number): Result<ConsensusStep>;
+  /** The host has asked a writer for a range in vain. It keeps asking all writers in turn for as long as it lags. */
+  onNoRange?(attempt: NoRange, nowMs: number): void;
   /** Whether a frame from a peer belongs to this algorithm. */
   isMessage(frame: Uint8Array): boolean;
   readonly progress: {

@@ -23,6 +23,7 @@ export type {
   ConsensusRecord,
   ConsensusStep,
   ConsensusVitals,
+  NoRange,
   Pace,
 } from "./contract.ts";
 export { type FaultBudget, faultsTolerated, quorumOf } from "./faults.ts";

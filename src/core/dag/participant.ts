@@ -19,6 +19,7 @@ import {
   type ConsensusStep,
   type ConsensusVitals,
   type LogRecord,
+  type NoRange,
   type ParticipantParts,
   type RecordName,
   StartupHandshakes,
@@ -167,6 +168,10 @@ export class DagParticipant implements Consensus {
     this.#reportCertificate();
     this.#assertInvariants();
     return ok(this.#step);
+  }
+
+  onNoRange({ peer, tookMs }: NoRange, nowMs: number): void {
+    this.#requests.synchroniser.rangeWait.onNoRange(peer, this.#time.read(nowMs) - tookMs);
   }
 
   /** Requests what is missing, and resumes signing once that is safe. */
@@ -390,8 +395,9 @@ export class DagParticipant implements Consensus {
   }
 
   #sendRequests(monotonicMs: number): void {
-    this.#requests.synchroniser.rangeWait.observe({ isBehind: this.#isFarBehind }, monotonicMs);
-    const due = this.#requests.poll(this.#dag, this.#reachable, monotonicMs);
+    const [isBehind, reachable] = [this.#isFarBehind, this.#reachable];
+    this.#requests.synchroniser.rangeWait.observe({ isBehind, reachable }, monotonicMs);
+    const due = this.#requests.poll(this.#dag, reachable, monotonicMs);
     for (const { peer, message } of due.requests) this.#send(peer, message);
     if (due.isLagging) this.#step.effects.push({ type: "lag" });
     for (const atMs of due.wakesAtMs)

@@ -37,6 +37,7 @@ export class PeerRequests {
   constructor(random: Prng, f: number, inTransitMs: OnItsWay = () => 0) {
     this.#f = f;
     this.synchroniser = new BlockSynchroniser(random, refKey, {
+      f,
       windowSize: 3,
       graceMs: (ref) =>
         Math.max(

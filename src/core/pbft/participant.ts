@@ -20,6 +20,7 @@ import {
   type ConsensusStep,
   type ConsensusVitals,
   LagTimer,
+  type NoRange,
   type ParticipantParts,
   type RecordName,
   recordKey,
@@ -98,6 +99,7 @@ export class PbftParticipant implements Consensus {
     const random = new Prng(deps.seed);
     const { graceMs, retryMs } = fetchTiming;
     this.#synchroniser = new BlockSynchroniser(random, recordKey, {
+      f: config.f,
       graceMs: () => Math.max(graceMs, deps.onItsWayMs?.() ?? 0),
       retryMs,
       windowSize: 1,
@@ -180,6 +182,10 @@ export class PbftParticipant implements Consensus {
     this.#advance(nowMs);
     this.#assertInvariants();
     return ok(this.#step);
+  }
+
+  onNoRange({ peer, tookMs }: NoRange, nowMs: number): void {
+    this.#synchroniser.rangeWait.onNoRange(peer, this.#clock.read(nowMs) - tookMs);
   }
 
   look(nowMs: number): ConsensusStep {
@@ -470,8 +476,11 @@ export class PbftParticipant implements Consensus {
       // After its commit vote a peer soon accepts the batch, but in an idle network it sends no message to report that.
       others = Math.max(others, accepted, votes.ballots.committed(peer));
     }
+    this.#synchroniser.rangeWait.observe(
+      { isBehind: this.#lagBatches > 1, reachable },
+      monotonicMs,
+    );
     if (reachable.size === 0) return;
-    this.#synchroniser.rangeWait.observe({ isBehind: this.#lagBatches > 1 }, monotonicMs);
     for (const { peer, names } of this.#synchroniser.requests(missing, reachable, monotonicMs))
       this.#send(peer, { type: "fetch", names });
     if (this.#lag.poll({ index: chain.accepted.index, others }, monotonicMs))

@@ -6,6 +6,7 @@ import type {
   Certificate,
   ConsensusRecord,
   ConsensusVitals,
+  NoRange,
   RecordName,
   Segment,
 } from "../consensus/index.ts";
@@ -33,6 +34,7 @@ export type HostInput =
       readonly range: BatchRange;
       readonly note: string | undefined;
     }
+  | ({ readonly type: "no-range" } & NoRange)
   /** Batches read back from the log, after `batches-needed`. */
   | { readonly type: "batches"; readonly batches: readonly AcceptedBatch[] }
   /** A change list that execution waited for is stored, or a paused execution may continue. */
@@ -58,7 +60,7 @@ export type HostInput =
 /** An input of a follower's state machine. */
 export type FollowerInput = Extract<
   HostInput,
-  { type: "start" | "commits" | "batches" | "changes-stored" | "tick" }
+  { type: "start" | "commits" | "no-range" | "batches" | "changes-stored" | "tick" }
 >;
 
 /** A record that must be durable before any effect of its step is performed. */

@@ -130,6 +130,7 @@ export class FollowerHost {
         return this.#run(this.#executor.acceptDeferred(input.batches));
       case "changes-stored":
         return this.#run(this.#executor.run());
+      case "no-range":
       case "tick":
         return [];
     }

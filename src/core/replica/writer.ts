@@ -159,6 +159,8 @@ export class WriterHost {
       }
       case "commits":
         return this.#onCommits(input, nowMs);
+      case "no-range":
+        return this.#consensus.onNoRange?.(input, nowMs);
       case "batches":
         return this.#onReplicaEffects(this.#replica.acceptDeferred(input.batches, nowMs));
       case "changes-stored":

@@ -125,6 +125,8 @@ export type SyncEffect =
   | { readonly type: "cancel"; readonly id: number }
   /** The committee had what the followed hosts withheld. The host should look for other neighbours. */
   | { readonly type: "withheld" }
+  /** A writer's visit, begun `tookMs` ago, wanted batches and brought none. */
+  | { readonly type: "no-range"; readonly source: string; readonly tookMs: number }
   /** The last effect of every step. It replaces the earlier ones. */
   | { readonly type: "wake"; readonly atMs: number };
 

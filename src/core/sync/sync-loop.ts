@@ -16,7 +16,7 @@ import { type Pace, Pacer } from "./pace.ts";
 import { Rotation } from "./rotation.ts";
 import { SnapshotTransfers } from "./snapshot-transfers.ts";
 import { eagerPauseMs, type Standing, StandingTracker } from "./standing.ts";
-import { hasDelivered, hasProgress, nextItem, type Visit } from "./visit.ts";
+import { hasDelivered, hasMissedBatches, hasProgress, nextItem, type Visit } from "./visit.ts";
 
 /** `strangers` are former writers and neighbours: nothing limits how many of them are faulty. */
 const sourceClasses = ["configured", "committee", "strangers"] as const;
@@ -329,6 +329,8 @@ export class SyncLoop {
     if (!hasProgress(visit) && [...outcomes.values()].every(({ kind }) => kind !== "silent"))
       this.#deadlines.delete(source);
     this.#visitedCommit = now.position.progress.commit;
+    if (now.position.isWriter && hasMissedBatches(visit))
+      this.#effects.push({ type: "no-range", source, tookMs: nowMs - visit.startedMs });
     if (hasDelivered(visit) && this.#polled.has(source)) now.broadcast?.onDelivered?.(source);
     for (const rotation of Object.values(this.#rotations)) rotation.onVisitEnded(source, nowMs);
     const sourceClass = classOf(source, now.sources);

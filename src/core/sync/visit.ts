@@ -51,6 +51,12 @@ export function hasDelivered({ outcomes }: Visit): boolean {
   return kind === "new" || kind === "checkpoint";
 }
 
+/** Whether a visit wanted batches, and its source supplied none. */
+export function hasMissedBatches({ wantsBatches, outcomes }: Visit): boolean {
+  const kind = outcomes.get("batches")?.kind;
+  return wantsBatches && kind !== "new" && kind !== "overtaken" && kind !== "discarded";
+}
+
 /** The verified snapshot that the source of a visit offers. */
 function offerOf({ outcomes }: Visit): OfferedSnapshot | undefined {
   const outcome = outcomes.get("offer");

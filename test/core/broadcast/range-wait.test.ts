@@ -1,28 +1,52 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Author } from "../../../src/core/base/index.ts";
 import { RangeWait } from "../../../src/core/broadcast/range-wait.ts";
 
-test("a host that stays behind without getting a range waits only once", () => {
-  const wait = new RangeWait();
-  for (const nowMs of [1000, 9000, 60_000]) wait.observe({ isBehind: true }, nowMs);
-  assert.equal(wait.untilMs, 11_000);
+const linkedTo = (...peers: number[]) => new Set(peers.map(Author));
+const behind = { isBehind: true, reachable: linkedTo(1, 2, 3) };
+
+/** One of four writers that has been behind since 1000 ms. */
+function waitAfter(...failed: number[]): RangeWait {
+  const wait = new RangeWait(1);
+  wait.observe(behind, 1000);
+  for (const peer of failed) wait.onNoRange(Author(peer), 1000);
+  return wait;
+}
+
+test("neither time nor f writers end the wait, but f+1 do", () => {
+  const wait = waitAfter(1, 1, 1);
+  wait.observe(behind, 3_600_000);
+  assert.equal(wait.isWaiting, true);
+  wait.onNoRange(Author(2), 1000);
+  assert.equal(wait.isWaiting, false);
 });
 
-test("each range renews the wait by twice its interval, between 5 s and 30 s", () => {
-  const wait = new RangeWait();
-  wait.observe({ isBehind: true }, 0);
-  const waitsMs = [100, 8100, 108_100].map((nowMs) => {
-    wait.onRange(nowMs);
-    return wait.untilMs - nowMs;
-  });
-  assert.deepEqual(waitsMs, [5000, 16_000, 30_000]);
+test("a range renews the wait, and requests from before it do not count", () => {
+  const wait = waitAfter(1, 2);
+  wait.onRange(2000);
+  wait.onNoRange(Author(1), 1999);
+  wait.onNoRange(Author(2), 2000);
+  assert.equal(wait.isWaiting, true);
+  wait.onNoRange(Author(3), 2000);
+  assert.equal(wait.isWaiting, false);
 });
 
-test("a host that has caught up stops waiting, and ranges then start no wait", () => {
-  const wait = new RangeWait();
-  wait.observe({ isBehind: true }, 0);
-  wait.observe({ isBehind: false }, 1);
-  wait.onRange(2);
-  assert.ok(wait.untilMs < 0);
+test("a failure counts only while the link to that writer is up", () => {
+  const wait = waitAfter(1, 2);
+  wait.observe({ isBehind: true, reachable: linkedTo(2, 3) }, 2000);
+  wait.observe(behind, 3000);
+  assert.equal(wait.isWaiting, true);
+});
+
+test("a host that has caught up does not wait, and forgets the failures", () => {
+  const wait = waitAfter(1);
+  wait.observe({ ...behind, isBehind: false }, 2000);
+  wait.onRange(2000);
+  assert.equal(wait.isWaiting, false);
+  wait.onNoRange(Author(2), 2000);
+  wait.observe(behind, 3000);
+  wait.onNoRange(Author(3), 3000);
+  assert.equal(wait.isWaiting, true);
 });

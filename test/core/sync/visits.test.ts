@@ -56,6 +56,20 @@ describe("the committee's slots", () => {
     assert.ok(host.sent("hops").length <= 1610, "it pauses between visits that bring nothing");
   });
 
+  test("a visit without batches is reported, also if its source did not respond at all", () => {
+    const sources = { committee: namesOf("w", 5), faults: { f: 2, c: 0 } };
+    const host = new LoopHost({ sources, position: { isBehind: true } });
+    host.respond = ({ source, item }) => {
+      if (source === "w0") return silent;
+      if (source === "w1" || item.kind !== "batches") return empty;
+      // Both deliver the same batches, so one is overtaken.
+      return source === "w2" ? trickling : host.batchesUpTo(1e6, { endMs: 20_000 });
+    };
+    host.run(300_000);
+    const reports = host.noRanges.map(({ source, tookMs }) => `${source} ${tookMs}`);
+    assert.deepEqual([...new Set(reports)].sort(), ["w0 15000", "w1 20"]);
+  });
+
   test("a host that is behind waits at no source that lacks the batches", () => {
     const bootstrapPeers = namesOf("w", 3);
     const broadcast = new PlumtreeBroadcast({

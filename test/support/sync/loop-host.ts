@@ -51,6 +51,8 @@ export class LoopHost {
   readonly loop: SyncLoop;
   readonly requests: SentRequest[] = [];
   readonly open = new Map<number, SentRequest>();
+  /** The visits that were reported to have brought no batches. */
+  readonly noRanges: { readonly source: string; readonly tookMs: number }[] = [];
   position: SyncPosition;
   sources: SyncSources;
   broadcast: Broadcast | undefined;
@@ -128,6 +130,7 @@ export class LoopHost {
     for (const effect of effects) {
       if (effect.type === "request") this.#send({ ...effect, sentMs: nowMs });
       if (effect.type === "withheld") this.withheld++;
+      if (effect.type === "no-range") this.noRanges.push(effect);
       if (effect.type === "cancel") this.#close(effect.id).cancelledMs = nowMs;
     }
   }

@@ -164,6 +164,8 @@ export class CatchUp {
         return this.#requests.get(effect.id)?.abort();
       case "withheld":
         return epoch.role.polling?.onWithheld();
+      case "no-range":
+        return epoch.role.commits.onNoRange(effect);
       case "wake": {
         this.#cancelWake?.();
         const delayMs = Math.max(1, Math.ceil(effect.atMs - clock.elapsedMs()));

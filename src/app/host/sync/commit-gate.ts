@@ -1,4 +1,4 @@
-import { ok, type Result } from "../../../core/base/index.ts";
+import { Author, ok, type Result } from "../../../core/base/index.ts";
 import { isAhead, type Progress } from "../../../core/broadcast/index.ts";
 import { read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
@@ -32,7 +32,7 @@ interface CommitGateDeps {
   readonly heads: Pick<Heads, "newest" | "leaseS">;
   readonly machine: WriterHost | FollowerHost;
   /** Queues an input of the host's loop. */
-  readonly push: (input: Extract<FollowerInput, { type: "commits" }>) => void;
+  readonly push: (input: Extract<FollowerInput, { type: "commits" | "no-range" }>) => void;
   /** Awaited before new batches are executed. */
   readonly beforeCommits?: () => Promise<void>;
 }
@@ -120,7 +120,7 @@ export class CommitGate {
   }
 
   async #process(
-    commits: Omit<Parameters<CommitGateDeps["push"]>[0], "type">,
+    commits: Omit<Extract<FollowerInput, { type: "commits" }>, "type">,
   ): Promise<Processed | undefined> {
     await this.#deps.beforeCommits?.();
     if (this.#isStopped) return undefined;
@@ -128,6 +128,14 @@ export class CommitGate {
       this.#waiting.push(resolve);
       this.#deps.push({ type: "commits", ...commits });
     });
+  }
+
+  /** Tells the consensus algorithm that a source supplied no batches, if that source is a writer. */
+  onNoRange({ source, tookMs }: { readonly source: string; readonly tookMs: number }): void {
+    const { network, push } = this.#deps;
+    if (this.#isStopped) return;
+    for (const [index, { http }] of network.writers.entries())
+      if (http === source) push({ type: "no-range", peer: Author(index), tookMs });
   }
 
   /** Takes the effect of an input. Effects come in the order of their inputs. */
