@@ -96,7 +96,11 @@ export const pastFaults = [
     file: "core/dag/admission.js",
     find: "return [];",
     put: ";",
-    and: ["core/dag/participant.js", "{ isBehind: this.#isFarBehind }", "{ isBehind: false }"],
+    and: [
+      "core/dag/participant.js",
+      "[this.#isFarBehind, this.#reachable]",
+      "[false, this.#reachable]",
+    ],
     says: "past fault 09828743: a lagging writer fetches blocks that it drops",
     test: "core/dag/inventories",
     worlds: dagAbsences,
