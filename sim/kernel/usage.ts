@@ -1,3 +1,4 @@
+import { setTimeout } from "node:timers/promises";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { snapshotPieceEndpoint } from "../../src/app/shared/api/index.ts";
@@ -109,6 +110,16 @@ function collectGarbage(): void {
   setFlagsFromString("--expose-gc");
   collect ??= runInNewContext("gc") as () => void;
   collect();
+}
+
+/** The engine itself can hold an object for a moment, for example while it compiles a closure. A leak lasts. */
+async function areCollected(objects: readonly WeakRef<object>[]): Promise<boolean> {
+  for (let pauseMs = 10; pauseMs < 5000; pauseMs *= 2) {
+    collectGarbage();
+    if (objects.every((object) => object.deref() === undefined)) return true;
+    await setTimeout(pauseMs);
+  }
+  return false;
 }
 
 /** The memory that this thread uses. Buffers are freed one collection later. */
@@ -228,9 +239,9 @@ export class Usage {
     const before = liveBytes();
     for (const host of running) host.crash("kill");
     await scheduler.clear();
-    const mean = (before - liveBytes() - noiseBytes) / running.length;
-    if (machines.some((machine) => machine.deref() !== undefined))
+    if (!(await areCollected(machines)))
       return this.#world.fail("U-heap", "a stopped host stays in memory");
+    const mean = (before - liveBytes() - noiseBytes) / running.length;
     const byzantineBytes = Math.min(this.#byzantineBytes, this.#world.retainedBytesMax());
     const most = heapBytes.free + heapBytes.perWriter * (peers + 1) + 2 * byzantineBytes;
     this.#judge("heap", mean / most, `the honest hosts keep ${Math.round(mean)} bytes each`);

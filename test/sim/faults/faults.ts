@@ -293,6 +293,17 @@ const sharedFaults: Faults<Exclude<SharedCheck, "I8" | "U-retained">> = {
       }),
       { committee: "small" },
     ],
+    [
+      "a global set keeps stopped writers",
+      fresh(() => {
+        const all = new Set<unknown>();
+        return inputs(writers, (input, machine) => {
+          all.add(machine);
+          return input;
+        });
+      }),
+      { committee: "small" },
+    ],
   ],
   "U-checks": [
     [
