@@ -159,7 +159,7 @@ export class CatchUp {
     const { clock } = this.#deps.ports;
     switch (effect.type) {
       case "request":
-        return void this.#request(effect, epoch).catch(this.#deps.fatal);
+        return this.#request(effect, epoch);
       case "cancel":
         return this.#requests.get(effect.id)?.abort();
       case "withheld":
@@ -176,23 +176,33 @@ export class CatchUp {
 
   // ── requests ──
 
-  async #request(request: SyncRequest, epoch: GatedEpoch): Promise<void> {
+  #request(request: SyncRequest, epoch: GatedEpoch): void {
     const { id, item } = request;
     const stop = linkedAbort(undefined);
     this.#requests.set(id, stop);
-    const outcome = await this.#fetch(item, this.#contextOf(request, { epoch, ...stop })).then(
+    const response = this.#isRefusedByDisk(item)
+      ? Promise.resolve(ok<Outcome>({ kind: "discarded" }))
+      : performRequest(item, epoch, this.#contextOf(request, { epoch, ...stop }));
+    this.#settle(request, response, stop.signal).catch(this.#deps.fatal);
+  }
+
+  async #settle(
+    request: SyncRequest,
+    response: Promise<Result<Outcome>>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const outcome = await response.then(
       (result) => this.#onResponse(request, result),
-      (error: unknown) => (stop.signal.aborted ? undefined : this.#onFailure(request, error)),
+      (error: unknown) => (signal.aborted ? undefined : this.#onFailure(request, error)),
     );
-    this.#requests.delete(id);
-    if (outcome !== undefined) this.#push({ type: "outcome", id, outcome });
+    this.#requests.delete(request.id);
+    if (outcome !== undefined) this.#push({ type: "outcome", id: request.id, outcome });
   }
 
   /** A disk that has just refused a download would refuse it again. */
-  async #fetch(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
+  #isRefusedByDisk(item: SyncItem): boolean {
     const refusedMs = this.#refusedMs.get(downloadOf(item)) ?? Number.NEGATIVE_INFINITY;
-    const isPaused = this.#deps.ports.clock.elapsedMs() < refusedMs + storeRetry.afterMs;
-    return isPaused ? ok({ kind: "discarded" }) : performRequest(item, context);
+    return this.#deps.ports.clock.elapsedMs() < refusedMs + storeRetry.afterMs;
   }
 
   #contextOf(
@@ -210,7 +220,6 @@ export class CatchUp {
     };
     return {
       source,
-      epoch,
       verifier,
       log,
       get: (endpoint, params, waitS = 0) =>

@@ -1,4 +1,4 @@
-import { ok, type Result, unreachable } from "../../../core/base/index.ts";
+import { type Digest, ok, type Result, unreachable } from "../../../core/base/index.ts";
 import { readProgress } from "../../../core/broadcast/index.ts";
 import type { SnapshotRef } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
@@ -13,9 +13,10 @@ import {
   splitDocumentsEndpoint,
 } from "../../shared/api/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import type { CommitsPosition } from "./commit-gate.ts";
 import type { HistoryGate } from "./history-gate.ts";
 import type { SnapshotGate } from "./snapshot-gate.ts";
-import type { SyncEpoch } from "./sync-epoch.ts";
+import type { SyncEpoch, SyncRole } from "./sync-epoch.ts";
 
 /** How long a source may hold a long poll before it responds that it has no new commits, seconds. */
 const waitS = 20;
@@ -34,8 +35,6 @@ export interface GatedEpoch extends SyncEpoch {
 /** One request of the sync loop, and what it may use. A response may arrive in a later epoch than its request left. */
 export interface RequestContext {
   readonly source: string;
-  /** The epoch in which the request starts. */
-  readonly epoch: GatedEpoch;
   readonly verifier: Verifier;
   readonly log: Log;
   /** Sends a request to the source. `waitS`: how long the source may hold it. */
@@ -51,15 +50,22 @@ export interface RequestContext {
   onPieceStored(piece: SnapshotRef): void;
 }
 
-/** Requests an item, and passes the response to its gate. A fault blames the source. */
-export function performRequest(item: SyncItem, context: RequestContext): Promise<Result<Outcome>> {
+/**
+ * Requests an item, and passes the response to its gate. A fault blames the source. Nothing that awaits the response may
+ * refer to `epoch`, in which the request starts: a source that trickles would keep it in memory after its end.
+ */
+export function performRequest(
+  item: SyncItem,
+  epoch: GatedEpoch,
+  context: RequestContext,
+): Promise<Result<Outcome>> {
   switch (item.kind) {
     case "hops":
-      return fetchHops(context);
+      return fetchHops({ group: epoch.hops.newest.group, from: epoch.hops.newest.epoch }, context);
     case "batches":
-      return fetchCommits(context, { bytes: item.bytesMax, wait: 0 });
+      return fetchCommits(epoch.role.commits.position, { bytes: item.bytesMax, wait: 0 }, context);
     case "poll":
-      return poll(item, context);
+      return poll(item, epoch.role, context);
     case "offer":
       return fetchOffer(context);
     case "list":
@@ -71,39 +77,46 @@ export function performRequest(item: SyncItem, context: RequestContext): Promise
     case "splits":
       return fetchSplits(context);
     case "history":
-      return fetchHistory(item.bytesMax, context);
+      return fetchHistory(epoch.history.position(), item.bytesMax, context);
     default:
       return unreachable(item);
   }
 }
 
-async function fetchHops({ epoch, get, whenOpen }: RequestContext): Promise<Result<Outcome>> {
-  const { group, epoch: from } = epoch.hops.newest;
-  const body = await get(hopsEndpoint, { group, from });
-  const isExtended = await (await whenOpen()).hops.take(body, from);
+async function fetchHops(
+  query: { readonly group: Digest; readonly from: number },
+  { get, whenOpen }: RequestContext,
+): Promise<Result<Outcome>> {
+  const body = await get(hopsEndpoint, query);
+  const isExtended = await (await whenOpen()).hops.take(body, query.from);
   if (!isExtended.ok) return isExtended;
   return ok(isExtended.value ? { kind: "new", bytes: body.length } : { kind: "empty" });
 }
 
 async function fetchCommits(
-  { source, epoch, get, whenOpen }: RequestContext,
+  position: CommitsPosition,
   query: { readonly bytes: number; readonly wait: number; readonly by?: string | undefined },
+  { source, get, whenOpen }: RequestContext,
 ): Promise<Result<Outcome>> {
-  const { position } = epoch.role.commits;
   const wire = await get(commitsEndpoint, { ...position, ...query }, query.wait);
   return (await whenOpen()).role.commits.take(source, wire, position);
 }
 
-async function poll(
+function poll(
   { mode, bytesMax }: Extract<SyncItem, { kind: "poll" }>,
+  { polling, commits: { position } }: SyncRole,
   context: RequestContext,
 ): Promise<Result<Outcome>> {
-  const { polling, commits } = context.epoch.role;
   const by = mode === "now" ? undefined : polling?.followerName;
   const wait = mode !== "now" && polling?.isReady === true ? waitS : 0;
-  if (mode !== "lazy") return fetchCommits(context, { bytes: bytesMax, wait, by });
-  const query = { ...commits.position, wait, by, tell: "progress" } as const;
-  const progress = readProgress(await context.get(commitsEndpoint, query, wait));
+  if (mode !== "lazy") return fetchCommits(position, { bytes: bytesMax, wait, by }, context);
+  return context
+    .get(commitsEndpoint, { ...position, wait, by, tell: "progress" }, wait)
+    .then(readAnnouncement);
+}
+
+function readAnnouncement(wire: Uint8Array): Result<Outcome> {
+  const progress = readProgress(wire);
   return progress.ok ? ok({ kind: "announced", progress: progress.value }) : progress;
 }
 
@@ -200,10 +213,10 @@ async function fetchSplits({ get, whenOpen, verifier }: RequestContext): Promise
 }
 
 async function fetchHistory(
+  position: ReturnType<HistoryGate["position"]>,
   bytes: number,
-  { epoch, get, withStore }: RequestContext,
+  { get, withStore }: RequestContext,
 ): Promise<Result<Outcome>> {
-  const position = epoch.history.position();
   if (position === undefined) return ok({ kind: "overtaken" });
   const wire = await get(commitsEndpoint, { ...position, wait: 0, bytes });
   return withStore(({ history }) => history.take(wire, position));
