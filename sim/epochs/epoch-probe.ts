@@ -33,6 +33,9 @@ const runningHosts = ({ hosts }: EpochWorld): readonly EpochHost[] =>
 export async function probeNetwork(world: EpochWorld): Promise<void> {
   await probeOrder(world);
   await requireStep(world, ["I23", "a joining host does not get ready"], () => !isJoining(world));
+  // A real writer also brings order time up to date before a change. Otherwise the wait for new keys is over at once.
+  world.send();
+  await requireOrdered(world);
   const { epoch, network } = world.newest;
   world.change({ kind: "end-epoch" });
   await requireStep(world, ["I23", `epoch ${epoch} does not end`], () =>
