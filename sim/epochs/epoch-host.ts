@@ -534,7 +534,7 @@ export class EpochHost implements EpochNode {
     );
     this.#supervisor.add(this.#services.copier(store));
     const { self } = stage;
-    if (writer !== undefined && self !== undefined && world.pushesHops)
+    if (writer !== undefined && self !== undefined && world.pushesHopsIn(network))
       this.#supervisor.add(hopPusher({ network, self, writer, store, ports: sync.ports }));
     void this.#supervisor.start();
     sync.enter({

@@ -64,7 +64,7 @@ export interface EpochWorldContext {
   readonly http: SimHttp;
   /** Hosts ignore all signs that they lag. */
   readonly ignoresHints: boolean;
-  readonly pushesHops: boolean;
+  pushesHopsIn(network: Network): boolean;
   /** Returns the addresses that the operator of a new host is given. */
   addressesForJoining(host: EpochNode): readonly string[];
   readonly fail: Fail<EpochCheck>;

@@ -156,8 +156,11 @@ export class EpochWorld implements EpochWorldContext {
   }
 
   /** A push would hide the lack of hints, so it then waits until a host may have nobody to ask. */
-  get pushesHops(): boolean {
-    return !this.ignoresHints || this.hosts.some(({ isDestroyed }) => isDestroyed);
+  pushesHopsIn({ writers }: Network): boolean {
+    const isFounder = ({ name }: { name: string }): boolean =>
+      this.genesis.writers.some((founder) => founder.name === name);
+    const isTurnover = !writers.every(isFounder) || this.hosts.some((host) => host.isDestroyed);
+    return !this.ignoresHints || isTurnover;
   }
 
   get nowMs(): number {
