@@ -66,6 +66,7 @@ export const pastFaults = [
     file: "app/host/sync/catch-up.js",
     find: "deadlineMs: noDeadlineMs",
     put: "deadlineMs: 30_000",
+    and: ["core/sync/pace.js", "firstBytes = 128 * 1024", "firstBytes = limits.syncBytesMax"],
     says: "past fault db089ada: commits have a fixed deadline",
     test: "sim/catch-up",
     title: "takes minutes",
