@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sourceTactics } from "../../sim/adversaries/lying-source.ts";
 import { makeFaulty } from "../../sim/epochs/epoch-adversary.ts";
-import { requireStep } from "../../sim/epochs/epoch-probe.ts";
+import { probeOrder, requireStep } from "../../sim/epochs/epoch-probe.ts";
 import { copiesMax, runAbsence, sendBulk } from "../../sim/epochs/epoch-return.ts";
 import { consensusNames, EpochWorld } from "../../sim/index.ts";
+import { HostStore } from "../../src/app/host/store/index.ts";
 
 for (const consensus of consensusNames)
   test(`${consensus}: at 128 kB/s, a writer receives at most ${copiesMax} times what it missed`, async () => {
@@ -111,3 +112,18 @@ for (const [consensus, lag] of [
     assert.ok(lastCommitOf(host) >= goal, world.describe());
     assert.deepEqual(world.failed, []);
   });
+
+test("a host that cannot remove its old batches keeps running", async (t) => {
+  const world = new EpochWorld(1, { consensus: "pbft" });
+  for (const host of world.hosts) host.history = "epoch";
+  const forget = t.mock.method(HostStore.prototype, "forget", () =>
+    Promise.reject(new Error("EIO")),
+  );
+  await world.boot();
+  await world.run(2000);
+  world.change({ kind: "end-epoch" });
+  await requireStep(world, ["I23", "no history is dropped"], () => forget.mock.callCount() >= 4);
+  await probeOrder(world);
+  assert.deepEqual(world.failed, []);
+  assert.equal(world.writers.length, 4);
+});

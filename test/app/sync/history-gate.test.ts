@@ -102,6 +102,13 @@ test("dropping the history frees the old batches, and a later backfill starts af
   assert.equal(await past.prepare(), true);
 });
 
+test("the next epoch opens although the log of old batches cannot be closed", async (t) => {
+  const { store, take, batchesAfter } = await gateOf();
+  await take(await batchesAfter(0, 1));
+  t.mock.method(await store.past.log, "close", () => Promise.reject(new Error("EIO")));
+  assert.equal((await reopenHostStore(store, () => "guard")).store.past.until, 1);
+});
+
 test("padding in a response does not count as progress", async () => {
   const { gate, position, batchesAfter } = await gateOf();
   const [range] = (decode(await batchesAfter(0, 1)) as { value: Value }).value as [Value];

@@ -195,11 +195,14 @@ export class SnapshotService implements Service {
 
   /** Drops the history before this epoch if the configuration says so, and the host offers the epoch's snapshot. */
   async #dropHistory(): Promise<void> {
-    const { store, history, network } = this.#deps;
+    const { store, history, network, log } = this.#deps;
     const { epoch, parent } = network;
     if (history !== "epoch" || parent === undefined) return;
-    if (readOfferedSnapshot(store.state)?.epoch === epoch)
-      await store.forget({ commit: parent.at.commit.index, epoch });
+    if (readOfferedSnapshot(store.state)?.epoch !== epoch) return;
+    // After a failure, the files stay until the next start or epoch.
+    await store
+      .forget({ commit: parent.at.commit.index, epoch })
+      .catch((error: unknown) => log.warn({ reason: String(error) }, "cannot remove old batches"));
   }
 
   /** Returns the proof that the stored snapshot belongs to the network; `undefined` if there is none. */

@@ -134,7 +134,9 @@ async function restorePieces(
   for (const piece of pieces) {
     const bytes = await files.read(piece);
     const entries =
-      bytes === undefined ? fail("NOT_FOUND", "a piece is missing") : readPiece(bytes);
+      bytes === undefined
+        ? fail("NOT_FOUND", `the piece ${piece.digest} is missing or damaged`)
+        : readPiece(bytes);
     if (!entries.ok) throw brokenSnapshotError(entries.error.detail);
     slices.push(...entries.value.filter(isSlice).map(([, value]) => value));
     await replacer.put(entries.value.filter((entry) => !isSlice(entry)));

@@ -169,7 +169,8 @@ export class PastBatches {
     this.#isClosed = true;
     const log = await this.#log?.catch(() => undefined);
     this.#log = undefined;
-    await log?.close();
+    // All that the state refers to was synced when it was stored.
+    await log?.close().catch(() => undefined);
   }
 }
 
