@@ -115,6 +115,9 @@ async function runWorld(world: World, watch?: (world: World) => void): Promise<O
   if (isControl) {
     links.heal();
     await scheduler.run(plan.stormMs + 10_000, afterEach);
+    // The fork may have come at the very end, and its evidence takes time.
+    if (check.failure !== undefined && check.offenders.size < plan.corrupt.size)
+      await scheduler.run(scheduler.nowMs + 20_000, afterEach);
   } else {
     await runUntil(world, () => liveness.isSettled, afterEach);
     liveness.end();

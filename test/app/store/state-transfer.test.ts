@@ -113,6 +113,28 @@ describe("a host starts from the snapshot that a quorum named", () => {
     assert.equal(unfinishedTransfer(to.state), undefined);
   });
 
+  test("a piece that cannot be read is named, and one that cannot be opened is replaced", async (t) => {
+    const { store, network, named: snapshot } = await offering();
+    const to = await fetched(store, snapshot);
+    const list = await readPieceList(to.snapshots, snapshot);
+    const piece = (list.ok && list.value.pieces[0]) || assert.fail();
+    const content = defined(await to.snapshots.read(piece), "it was fetched");
+    const fail = () => Promise.reject(Object.assign(new Error("EIO"), { code: "EIO" }));
+    const open = to.disk.open.bind(to.disk);
+    const opening = t.mock.method(to.disk, "open", async (path: string, flags: number) => {
+      const file = await open(path, flags);
+      return path.endsWith(piece.digest) ? Object.assign(file, { read: fail }) : file;
+    });
+    await assert.rejects(installSnapshot(to, { snapshot, newest: network }), RegExp(piece.digest));
+    opening.mock.mockImplementation(async (path: string, flags: number) =>
+      (await to.snapshots.names()).includes(piece.digest) ? fail() : open(path, flags),
+    );
+    await to.snapshots.put(piece, content);
+    opening.mock.restore();
+    await installSnapshot(to, { snapshot, newest: network });
+    assert.equal(readOfferedSnapshot(to.state)?.digest, snapshot.digest);
+  });
+
   test("the state of another log of the same length is refused", async () => {
     const { store, network, named: snapshot } = await offering();
     const to = await fetched(store, snapshot);

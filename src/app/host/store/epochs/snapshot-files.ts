@@ -97,10 +97,15 @@ export class SnapshotFiles {
   }
 
   async #readUpTo(name: Digest, bytes: number): Promise<Uint8Array> {
-    const file = await this.#files.open(join(this.#directory, name), constants.O_RDONLY);
+    const path = join(this.#directory, name);
+    const file = await this.#files.open(path, constants.O_RDONLY);
     try {
       const content = Buffer.alloc(bytes);
       return content.subarray(0, (await file.read(content, 0, bytes, 0)).bytesRead);
+    } catch (error) {
+      // The error of a read does not name its file.
+      if (error instanceof Error) error.message += ` '${path}'`;
+      throw error;
     } finally {
       await file.close();
     }
@@ -139,7 +144,12 @@ export class SnapshotFiles {
     // Another snapshot, or an installation, may count on an intact file. One that cannot be read is replaced.
     const stored = await this.#readUpTo(digest, content.length).catch(() => undefined);
     if (stored !== undefined && equalBytes(stored, content)) return this.syncPiece({ digest });
-    const file = await this.#create(digest);
+    const file = await this.#create(digest).catch(async (error: NodeJS.ErrnoException) => {
+      // Other errors, such as a lack of file handles, say nothing about the file.
+      if (error.code !== "EIO") throw error;
+      await this.#files.unlink(join(this.#directory, digest));
+      return this.#create(digest);
+    });
     try {
       await writeFully(file, [content], 0);
       await file.datasync();
