@@ -1,4 +1,5 @@
-// Tier: quick
+// Tier: quick, own-process
+// The slots belong to the process, and a writer of another test would reserve more of them for 127.0.0.1.
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { Readable } from "node:stream";
