@@ -34,6 +34,7 @@ export type HostInput =
       readonly range: BatchRange;
       readonly note: string | undefined;
     }
+  /** A request for batches to another writer has brought none. A follower ignores this. */
   | ({ readonly type: "no-range" } & NoRange)
   /** Batches read back from the log, after `batches-needed`. */
   | { readonly type: "batches"; readonly batches: readonly AcceptedBatch[] }
