@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { constants } from "node:fs";
 import { test } from "node:test";
 import { SimDisk } from "../../../sim/kernel/disk.ts";
+import { checkSnapshots } from "../../../src/app/host/store/epochs/check-snapshots.ts";
+import { offerSnapshot } from "../../../src/app/host/store/epochs/stored-snapshots.ts";
 import {
   readPieceList,
   removeOrphanedPieces,
@@ -139,4 +141,72 @@ test("a piece whose sync has failed does not count as stored", async () => {
   disk.plan({ step: steps, what: "eio" });
   await assert.rejects(copy([snapshot]), { code: "EIO" });
   assert.equal(await gate.has(snapshot), false);
+});
+
+/** Makes one operation on a stored file fail, until the file is removed or written anew. */
+function breakFile(
+  disk: SimDisk,
+  { digest }: SnapshotRef,
+  operation: "open" | "read" | "datasync",
+  code = "EIO",
+): { isBroken: boolean } {
+  const file = { isBroken: true };
+  const fail = () => Promise.reject(Object.assign(new Error(code), { code }));
+  const [open, unlink] = [disk.open.bind(disk), disk.unlink.bind(disk)];
+  disk.unlink = (path) => {
+    if (path.endsWith(digest)) file.isBroken = false;
+    return unlink(path);
+  };
+  disk.open = async (path, flags) => {
+    if (!file.isBroken || !path.endsWith(digest)) return open(path, flags);
+    if (operation === "open") return fail();
+    if (flags & constants.O_TRUNC) file.isBroken = false;
+    return Object.assign(await open(path, flags), file.isBroken ? { [operation]: fail } : {});
+  };
+  return file;
+}
+
+test("a piece that cannot be opened or synced is written anew, unless the host lacks file handles", async () => {
+  const { gate, disk, snapshot, copy } = await gateOf();
+  await copy([snapshot]);
+  const unsynced = breakFile(disk, snapshot, "datasync");
+  assert.deepEqual([await gate.has(snapshot), unsynced.isBroken], [true, false]);
+  breakFile(disk, snapshot, "open", "EACCES");
+  assert.equal(await gate.has(snapshot), false);
+  await copy([snapshot]);
+  assert.equal(await gate.has(snapshot), true);
+  const intact = breakFile(disk, snapshot, "open", "EMFILE");
+  await assert.rejects(copy([snapshot]), { code: "EMFILE" });
+  intact.isBroken = false;
+  assert.equal(await gate.has(snapshot), true);
+});
+
+test("the space is checked, and nothing is removed, if the host's own list cannot be read", async () => {
+  const { gate, disk, store, snapshot, pieces, copy } = await gateOf();
+  const { newest, verifier } = await secondEpoch();
+  await copy([snapshot, ...pieces]);
+  offerSnapshot(store.state, snapshot);
+  const bytes = Buffer.from("the list of a later snapshot");
+  const later = { digest: sha256(bytes), bytes: bytes.length, epoch: 2, commit: 0 };
+  breakFile(disk, snapshot, "read");
+  const trust = { network: newest, verifier };
+  const full = new SnapshotGate({ ...deps, store, trust, room: () => bytes.length });
+  await assert.rejects(full.admit({ snapshot: later, offered: [later] }), { code: "DISK_FULL" });
+  for (const piece of pieces) assert.equal(await gate.has(piece), true);
+});
+
+test("a check reports an unreadable list, and repairs it", async () => {
+  const { disk, store, snapshot, pieces, contentOf, copy } = await gateOf();
+  await copy([snapshot, ...pieces]);
+  offerSnapshot(store.state, snapshot);
+  breakFile(disk, snapshot, "read");
+  async function* fromPeer(piece: SnapshotRef) {
+    yield await contentOf(piece);
+  }
+  for (const fetchPiece of [undefined, fromPeer]) {
+    const found = [];
+    const { signal } = new AbortController();
+    for await (const damage of checkSnapshots({ ...store, fetchPiece, signal })) found.push(damage);
+    assert.deepEqual(found, [{ name: snapshot.digest, epoch: 1, isRepaired: !!fetchPiece }]);
+  }
 });

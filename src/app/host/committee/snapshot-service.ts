@@ -176,8 +176,8 @@ export class SnapshotService implements Service {
     if (digest === undefined || digest === this.#proven) return true;
     const isValid = (offer: Uint8Array | undefined): offer is Uint8Array =>
       offer !== undefined && verifyOffer({ network: newest, verifier }, offer).ok;
-    if (!isValid(await store.snapshots.readOffer(digest))) {
-      const offer = await this.offer();
+    if (!isValid(await store.snapshots.readOffer(digest).catch(() => undefined))) {
+      const offer = await this.offer().catch(() => undefined);
       if (!isValid(offer)) return false;
       try {
         await store.snapshots.putOffer(digest, offer);

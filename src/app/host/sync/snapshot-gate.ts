@@ -72,9 +72,9 @@ export class SnapshotGate {
    */
   async has(ref: SnapshotRef): Promise<boolean> {
     const { snapshots } = this.#store;
-    if ((await snapshots.find(ref).catch(() => undefined)) === undefined) return false;
-    await snapshots.syncPiece(ref);
-    return true;
+    const content = await snapshots.find(ref).catch(() => undefined);
+    if (content !== undefined) await snapshots.makeDurable(ref.digest, content);
+    return content !== undefined;
   }
 
   /** Stores a piece or a list. Error code: WRONG_PIECE. */

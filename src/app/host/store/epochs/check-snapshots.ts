@@ -11,7 +11,7 @@ import {
   storedSnapshots,
 } from "./stored-snapshots.ts";
 
-/** A file of a snapshot that is missing or damaged. */
+/** A file of a snapshot that is missing, damaged or unreadable. */
 interface DamagedPiece {
   readonly epoch: number;
   readonly name: string;
@@ -44,15 +44,15 @@ async function* checkSnapshot(
 ): AsyncGenerator<Damage> {
   const { state, snapshots } = data;
   yield* checkPiece(data, snapshot);
-  const list = await readPieceList(snapshots, snapshot);
-  const history = await historyPieces(snapshots, snapshot);
-  for (const piece of [...(list.ok ? list.value.pieces : []), ...(history ?? [])])
+  const list = await readPieceList(snapshots, snapshot).catch(() => undefined);
+  const history = await historyPieces(snapshots, snapshot).catch(() => undefined);
+  for (const piece of [...(list?.ok ? list.value.pieces : []), ...(history ?? [])])
     yield* checkPiece(data, piece);
   const owner = state.get(logKeys.historyListOf);
   const isListExpected = owner !== undefined && equalBytes(owner, fromHex(snapshot.digest));
-  const isListMissing =
+  const isListMissing = async (): Promise<boolean> =>
     isListExpected && (await snapshots.readHistoryList(snapshot.digest)) === undefined;
-  if (history === undefined || isListMissing)
+  if (history === undefined || (await isListMissing()))
     yield { name: historyListName(snapshot.digest), isRepaired: false };
 }
 
@@ -61,7 +61,7 @@ async function* checkPiece(
   piece: SnapshotRef,
 ): AsyncGenerator<Damage> {
   signal.throwIfAborted();
-  if ((await snapshots.read(piece)) !== undefined) return;
+  if ((await snapshots.read(piece).catch(() => undefined)) !== undefined) return;
   for await (const bytes of fetchPiece?.(piece) ?? []) {
     if (sha256(bytes) !== piece.digest) continue;
     await snapshots.put(piece, bytes);

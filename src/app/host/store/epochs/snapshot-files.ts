@@ -27,8 +27,23 @@ export function offerName(snapshot: Digest): Digest {
 /** An offer is a checkpoint, a leaf and up to 64 hashes. */
 const offerBytesMax = limits.noteBytesMax + 4096;
 
+/** Errors that say nothing about the file that is being opened, so it is not replaced. */
+const resourceErrors: ReadonlySet<unknown> = new Set([
+  "EMFILE",
+  "ENFILE",
+  "ENOMEM",
+  "ENOSPC",
+  "EDQUOT",
+]);
+
 function ifIntact(ref: SnapshotRef, content: Uint8Array | undefined): Uint8Array | undefined {
   return content?.length === ref.bytes && sha256(content) === ref.digest ? content : undefined;
+}
+
+/** The error of an open file does not name it. */
+function withPath(error: unknown, path: string): unknown {
+  if (error instanceof Error) error.message += ` '${path}'`;
+  return error;
 }
 
 /**
@@ -78,9 +93,9 @@ export class SnapshotFiles {
     return this.#unlessAbsent(historyListName(snapshot), limits.snapshotListBytesMax);
   }
 
-  /** Reads the file {@link offerName}, unverified; `undefined` if it cannot be read. */
+  /** Reads the file {@link offerName}, unverified; `undefined` if it is missing. */
   readOffer(snapshot: Digest): Promise<Uint8Array | undefined> {
-    return this.#readUpTo(offerName(snapshot), offerBytesMax).catch(() => undefined);
+    return this.#readUpTo(offerName(snapshot), offerBytesMax).catch(ignoreAbsent);
   }
 
   async putOffer(snapshot: Digest, offer: Uint8Array): Promise<void> {
@@ -103,9 +118,7 @@ export class SnapshotFiles {
       const content = Buffer.alloc(bytes);
       return content.subarray(0, (await file.read(content, 0, bytes, 0)).bytesRead);
     } catch (error) {
-      // The error of a read does not name its file.
-      if (error instanceof Error) error.message += ` '${path}'`;
-      throw error;
+      throw withPath(error, path);
     } finally {
       await file.close();
     }
@@ -141,31 +154,39 @@ export class SnapshotFiles {
 
   /** Writes a piece whose digest the caller has checked. The file's name is durable once {@link sync} has resolved. */
   async put({ digest }: Pick<SnapshotRef, "digest">, content: Uint8Array): Promise<void> {
-    // Another snapshot, or an installation, may count on an intact file. One that cannot be read is replaced.
-    const stored = await this.#readUpTo(digest, content.length).catch(() => undefined);
-    if (stored !== undefined && equalBytes(stored, content)) return this.syncPiece({ digest });
-    const file = await this.#create(digest).catch(async (error: NodeJS.ErrnoException) => {
-      // Other errors, such as a lack of file handles, say nothing about the file.
-      if (error.code !== "EIO") throw error;
-      await this.#files.unlink(join(this.#directory, digest));
-      return this.#create(digest);
+    // Another snapshot, or an installation, may count on an intact file.
+    const stored = await this.#readUpTo(digest, content.length + 1).catch(() => undefined);
+    const isIntact = stored !== undefined && equalBytes(stored, content);
+    return isIntact ? this.makeDurable(digest, content) : this.#write(digest, content);
+  }
+
+  /** Syncs a stored piece, which a killed process may have only written. If that fails, it writes the piece again. */
+  async makeDurable(name: Digest, content: Uint8Array): Promise<void> {
+    try {
+      const file = await this.#files.open(join(this.#directory, name), constants.O_RDWR);
+      await file.datasync().finally(() => file.close());
+    } catch {
+      await this.#write(name, content);
+    }
+  }
+
+  async #write(name: Digest, content: Uint8Array): Promise<void> {
+    const path = join(this.#directory, name);
+    const file = await this.#create(name).catch(async (error: NodeJS.ErrnoException) => {
+      if (resourceErrors.has(error.code)) throw error;
+      await this.#files.unlink(path).catch(() => Promise.reject(error));
+      return this.#create(name);
     });
     try {
       await writeFully(file, [content], 0);
       await file.datasync();
     } catch (error) {
       // After a failed sync, the file would look intact for as long as it is cached.
-      await this.#files.unlink(join(this.#directory, digest)).catch(() => undefined);
-      throw error;
+      await this.#files.unlink(path).catch(() => undefined);
+      throw withPath(error, path);
     } finally {
       await file.close();
     }
-  }
-
-  /** Makes a stored piece durable, which a killed process may have only written. */
-  async syncPiece({ digest }: Pick<SnapshotRef, "digest">): Promise<void> {
-    const file = await this.#files.open(join(this.#directory, digest), constants.O_RDWR);
-    await file.datasync().finally(() => file.close());
   }
 
   /** Makes the names of all pieces written so far durable. */

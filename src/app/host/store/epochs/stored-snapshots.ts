@@ -190,7 +190,7 @@ interface ListedFiles {
 /**
  * Runs work that removes pieces. It gets the files of the stored snapshots, and a function that removes all files but
  * those and the given ones. That function does nothing while a snapshot is being created, because no list names its
- * pieces yet, or while an installation is scheduled.
+ * pieces yet, while an installation is scheduled, or if a list of a stored snapshot cannot be read.
  */
 export function withOwnFiles<T>(
   { state, snapshots }: SnapshotStores,
@@ -199,11 +199,11 @@ export function withOwnFiles<T>(
   return snapshots.exclusively(async () => {
     // The lock keeps a creation from beginning, but not from ending. So both facts are read at one moment.
     const mayRemove = !snapshots.isCreating && state.get(logKeys.transfer) === undefined;
-    const own = await filesOf(snapshots, storedSnapshots(state));
-    return work(own, async (others) => {
-      const kept = new Set([...own.sizes.keys(), ...others]);
+    const own = await filesOf(snapshots, storedSnapshots(state)).catch(() => undefined);
+    return work(own ?? { sizes: new Map(), isComplete: false }, async (others) => {
+      if (!mayRemove || own === undefined) return;
       // After a crash, the state must not refer to a snapshot that is removed.
-      if (mayRemove) await snapshots.keepOnly(kept, () => state.flushed());
+      await snapshots.keepOnly(new Set([...own.sizes.keys(), ...others]), () => state.flushed());
     });
   });
 }
@@ -297,10 +297,11 @@ export async function snapshotWrites(
   currentEpoch: number,
 ): Promise<readonly (readonly [string, Uint8Array | undefined])[]> {
   const current = snapshots.find(({ epoch }) => epoch === currentEpoch);
-  const hasOffer = current !== undefined && (await files.readOffer(current.digest)) !== undefined;
+  // An offer that cannot be read is stored again once a checkpoint covers the snapshot.
+  const offer = current && (await files.readOffer(current.digest).catch(() => undefined));
   const isNamed = ({ epoch, digest: name }: EpochSnapshot): boolean =>
     certifiedSnapshotRecord(state, { epoch, size: Number.POSITIVE_INFINITY })?.digest === name;
-  const [offered, created] = hasOffer ? [current] : [snapshots.find(isNamed), current];
+  const [offered, created] = offer !== undefined ? [current] : [snapshots.find(isNamed), current];
   return [
     [logKeys.unconfirmedSnapshot, created && encodeSnapshotRef(created)],
     [logKeys.snapshot, offered && encodeSnapshotRef(offered)],
