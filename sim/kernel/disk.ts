@@ -219,6 +219,18 @@ export class SimDisk implements FileSystem {
     await this.#runStep(path, this.#generation, () => this.#files.delete(path));
   }
 
+  async rename(from: string, to: string): Promise<void> {
+    this.#checkPath(to);
+    const content = this.#files.get(from);
+    if (content === undefined) throw ioError("ENOENT", from);
+    await this.#runStep(to, this.#generation, () => {
+      this.#files.delete(from);
+      // A power cut may undo the replacement, but never leaves one file under both names.
+      this.#durableNames.delete(from);
+      this.#files.set(to, content);
+    });
+  }
+
   async syncDirectory(path: string): Promise<void> {
     const generation = this.#generation;
     const current = new Map([...this.#files].filter(([name]) => dirname(name) === path));

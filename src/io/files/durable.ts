@@ -76,5 +76,6 @@ export const nodeFiles: FileSystem = {
   mkdir: async (path) => void (await mkdir(path, { recursive: true, mode: 0o700 })),
   readdir: (path) => readdir(path),
   unlink: (path) => unlink(path),
+  rename: (from, to) => rename(from, to),
   syncDirectory,
 };

@@ -47,6 +47,7 @@ export class PinnedPath {
       mkdir: verified(files.mkdir.bind(files)),
       readdir: verified(files.readdir.bind(files)),
       unlink: verified(files.unlink.bind(files)),
+      rename: verified(files.rename.bind(files)),
       // This follows the creation of a file, and so notices a change in between.
       syncDirectory: verified(files.syncDirectory.bind(files)),
     };

@@ -127,7 +127,7 @@ describe("a host starts from the snapshot that a quorum named", () => {
     });
     await assert.rejects(installSnapshot(to, { snapshot, newest: network }), RegExp(piece.digest));
     opening.mock.mockImplementation(async (path: string, flags: number) =>
-      (await to.snapshots.names()).includes(piece.digest) ? fail() : open(path, flags),
+      path.endsWith(piece.digest) ? fail() : open(path, flags),
     );
     await to.snapshots.put(piece, content);
     opening.mock.restore();

@@ -143,57 +143,60 @@ test("a piece whose sync has failed does not count as stored", async () => {
   assert.equal(await gate.has(snapshot), false);
 });
 
-/** Makes one operation on a stored file fail, until the file is removed or written anew. */
+/** Makes one operation on a stored file fail, until the file is replaced. */
 function breakFile(
   disk: SimDisk,
   { digest }: SnapshotRef,
   operation: "open" | "read" | "datasync",
-  code = "EIO",
 ): { isBroken: boolean } {
   const file = { isBroken: true };
-  const fail = () => Promise.reject(Object.assign(new Error(code), { code }));
-  const [open, unlink] = [disk.open.bind(disk), disk.unlink.bind(disk)];
-  disk.unlink = (path) => {
-    if (path.endsWith(digest)) file.isBroken = false;
-    return unlink(path);
+  const fail = () => Promise.reject(Object.assign(new Error("EIO"), { code: "EIO" }));
+  const [open, rename] = [disk.open.bind(disk), disk.rename.bind(disk)];
+  disk.rename = (from, to) => {
+    if (to.endsWith(digest)) file.isBroken = false;
+    return rename(from, to);
   };
   disk.open = async (path, flags) => {
     if (!file.isBroken || !path.endsWith(digest)) return open(path, flags);
     if (operation === "open") return fail();
-    if (flags & constants.O_TRUNC) file.isBroken = false;
-    return Object.assign(await open(path, flags), file.isBroken ? { [operation]: fail } : {});
+    return Object.assign(await open(path, flags), { [operation]: fail });
   };
   return file;
 }
 
-test("a piece that cannot be opened or synced is written anew, unless the host lacks file handles", async () => {
-  const { gate, disk, snapshot, copy } = await gateOf();
-  await copy([snapshot]);
-  const unsynced = breakFile(disk, snapshot, "datasync");
-  assert.deepEqual([await gate.has(snapshot), unsynced.isBroken], [true, false]);
-  breakFile(disk, snapshot, "open", "EACCES");
-  assert.equal(await gate.has(snapshot), false);
-  await copy([snapshot]);
-  assert.equal(await gate.has(snapshot), true);
-  const intact = breakFile(disk, snapshot, "open", "EMFILE");
-  await assert.rejects(copy([snapshot]), { code: "EMFILE" });
-  intact.isBroken = false;
-  assert.equal(await gate.has(snapshot), true);
-});
+for (const operation of ["open", "read", "datasync"] as const)
+  test(`a piece is replaced if its ${operation} fails, and kept if the replacement fails at any step`, async () => {
+    const { gate, disk, snapshot, copy } = await gateOf();
+    await copy([snapshot]);
+    const file = breakFile(disk, snapshot, operation);
+    // The steps create, write, sync and rename the new file.
+    for (const step of [1, 2, 3, 4]) {
+      disk.plan({ step, what: "enospc" });
+      await assert.rejects(copy([snapshot]), { code: "ENOSPC" });
+      file.isBroken = false;
+      assert.equal(await gate.has(snapshot), true);
+      file.isBroken = true;
+    }
+    await copy([snapshot]);
+    assert.deepEqual([file.isBroken, await gate.has(snapshot)], [false, true]);
+  });
 
-test("the space is checked, and nothing is removed, if the host's own list cannot be read", async () => {
-  const { gate, disk, store, snapshot, pieces, copy } = await gateOf();
-  const { newest, verifier } = await secondEpoch();
-  await copy([snapshot, ...pieces]);
-  offerSnapshot(store.state, snapshot);
-  const bytes = Buffer.from("the list of a later snapshot");
-  const later = { digest: sha256(bytes), bytes: bytes.length, epoch: 2, commit: 0 };
-  breakFile(disk, snapshot, "read");
-  const trust = { network: newest, verifier };
-  const full = new SnapshotGate({ ...deps, store, trust, room: () => bytes.length });
-  await assert.rejects(full.admit({ snapshot: later, offered: [later] }), { code: "DISK_FULL" });
-  for (const piece of pieces) assert.equal(await gate.has(piece), true);
-});
+for (const owner of ["the host's own", "a fetched"])
+  test(`the space is checked, and nothing is removed, if ${owner} list cannot be read`, async () => {
+    const { gate, disk, store, snapshot, pieces, copy } = await gateOf();
+    const { newest, verifier } = await secondEpoch();
+    await copy([snapshot, ...pieces]);
+    if (owner !== "a fetched") offerSnapshot(store.state, snapshot);
+    const bytes = Buffer.alloc(4096);
+    const later = { digest: sha256(bytes), bytes: bytes.length, epoch: 2, commit: 0 };
+    breakFile(disk, snapshot, "read");
+    const trust = { network: newest, verifier };
+    const full = new SnapshotGate({ ...deps, store, trust, room: () => bytes.length });
+    await assert.rejects(full.admit({ snapshot: later, offered: [later, snapshot] }), {
+      code: "DISK_FULL",
+    });
+    for (const piece of pieces) assert.equal(await gate.has(piece), true);
+  });
 
 test("a check reports an unreadable list, and repairs it", async () => {
   const { disk, store, snapshot, pieces, contentOf, copy } = await gateOf();

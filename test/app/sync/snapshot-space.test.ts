@@ -147,7 +147,7 @@ test("of many snapshots, the newest are admitted while one could be installed be
     [3.5, [5]],
     [5.5, [3, 4, 5]],
   ] as const) {
-    const { admitted } = await allotSpace(store, offers, () => factor * 8 * 2000);
+    const { admitted } = await allotSpace(store, offers, () => factor * 8 * 2000, assert.ifError);
     assert.deepEqual(
       offers.filter(({ digest }) => admitted.has(digest)).map(({ epoch }) => epoch),
       epochs,
@@ -159,7 +159,7 @@ test("the installation of an older snapshot keeps the pieces of the newest, and 
   const store = await emptyStore();
   const [older, other, newest] = [snapshotOf(1, 2000), snapshotOf(2, 2000), snapshotOf(3, 2000)];
   for (const snapshot of [older, other, newest]) await putAll(store, snapshot);
-  await allotSpace(store, [older.offer, other.offer, newest.offer], () => 10 ** 6);
+  await allotSpace(store, [older.offer, other.offer, newest.offer], () => 10 ** 6, assert.ifError);
   const source = { snapshot: older.offer, newest: (await secondEpoch()).newest };
   await assert.rejects(installSnapshot(store, source), { code: "STORAGE_SNAPSHOT_BROKEN" });
   assert.deepEqual(
@@ -184,6 +184,6 @@ test("a snapshot whose creation ends while the disk is being divided is kept", a
     end();
     return created;
   });
-  await allotSpace(store, [fetched.offer], () => 10 ** 6);
+  await allotSpace(store, [fetched.offer], () => 10 ** 6, assert.ifError);
   assert.deepEqual(new Set(await store.snapshots.names()), new Set(own.files.keys()));
 });

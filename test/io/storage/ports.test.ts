@@ -102,6 +102,18 @@ const rules: Readonly<Record<string, Rule>> = {
     await files.unlink(join(directory, "a"));
     assert.deepEqual(await files.readdir(directory), ["b"]);
   },
+  "files: a rename replaces its target": async ({ files, root }) => {
+    const [from, to] = [join(root, "new"), join(root, "old")];
+    for (const path of [from, to]) {
+      const file = await files.open(path, O_RDWR | O_CREAT);
+      await file.writev([Buffer.alloc(path === from ? 2 : 1)], 0);
+      await file.close();
+    }
+    await files.rename(from, to);
+    const file = await files.open(to, O_RDWR);
+    assert.equal((await file.stat().finally(() => file.close())).size, 2);
+    await assert.rejects(files.rename(from, to), { code: "ENOENT" });
+  },
   "log: appended records are read back, and a torn end is cut off": async (ports) => {
     const { files } = ports;
     const directory = join(ports.root, "log");

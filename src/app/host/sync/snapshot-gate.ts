@@ -48,14 +48,12 @@ export class SnapshotGate {
 
   /** Divides the disk among the offered snapshots anew. Rejects with DISK_FULL if this one gets no space. */
   async admit({ snapshot, offered }: SnapshotChoice): Promise<void> {
-    const allotment = await allotSpace(this.#store, offered, this.#roomBytes).catch(
-      // The disk may have room anyway, and each piece is checked.
-      (error: unknown) =>
-        void this.#log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
+    this.#allotment = undefined;
+    const allotment = await allotSpace(this.#store, offered, this.#roomBytes, (error) =>
+      this.#log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
     );
     this.#allotment = allotment;
-    if (allotment?.admitted.has(snapshot.digest) === false)
-      throw diskFullError(allotment.lackingBytes);
+    if (!allotment.admitted.has(snapshot.digest)) throw diskFullError(allotment.lackingBytes);
   }
 
   /** Like {@link admit}, but it reads the lists only if the result may have changed. */

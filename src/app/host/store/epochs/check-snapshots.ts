@@ -1,15 +1,11 @@
 import { equalBytes, fromHex } from "../../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../../core/committee/index.ts";
 import { sha256 } from "../../../../core/crypto/index.ts";
+import { readSnapshotList } from "../../../../core/mirror/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 import { historyListName, type SnapshotFiles } from "./snapshot-files.ts";
-import {
-  type EpochSnapshot,
-  historyPieces,
-  readPieceList,
-  storedSnapshots,
-} from "./stored-snapshots.ts";
+import { type EpochSnapshot, historyPieces, storedSnapshots } from "./stored-snapshots.ts";
 
 /** A file of a snapshot that is missing, damaged or unreadable. */
 interface DamagedPiece {
@@ -43,8 +39,8 @@ async function* checkSnapshot(
   snapshot: EpochSnapshot,
 ): AsyncGenerator<Damage> {
   const { state, snapshots } = data;
-  yield* checkPiece(data, snapshot);
-  const list = await readPieceList(snapshots, snapshot).catch(() => undefined);
+  const listed = yield* checkPiece(data, snapshot);
+  const list = listed && readSnapshotList(listed);
   const history = await historyPieces(snapshots, snapshot).catch(() => undefined);
   for (const piece of [...(list?.ok ? list.value.pieces : []), ...(history ?? [])])
     yield* checkPiece(data, piece);
@@ -56,17 +52,21 @@ async function* checkSnapshot(
     yield { name: historyListName(snapshot.digest), isRepaired: false };
 }
 
+/** Yields the piece if it is not intact. Returns its content, if this host or another one has it. */
 async function* checkPiece(
   { snapshots, fetchPiece, signal }: CheckedSnapshots,
   piece: SnapshotRef,
-): AsyncGenerator<Damage> {
+): AsyncGenerator<Damage, Uint8Array | undefined> {
   signal.throwIfAborted();
-  if ((await snapshots.read(piece).catch(() => undefined)) !== undefined) return;
+  const stored = await snapshots.read(piece).catch(() => undefined);
+  if (stored !== undefined) return stored;
   for await (const bytes of fetchPiece?.(piece) ?? []) {
     if (sha256(bytes) !== piece.digest) continue;
     await snapshots.put(piece, bytes);
     await snapshots.sync();
-    return yield { name: piece.digest, isRepaired: true };
+    yield { name: piece.digest, isRepaired: true };
+    return bytes;
   }
   yield { name: piece.digest, isRepaired: false };
+  return undefined;
 }

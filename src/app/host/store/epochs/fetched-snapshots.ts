@@ -4,6 +4,7 @@ import {
   type EpochSnapshot,
   encodeSnapshotRef,
   filesOf,
+  type ListedFiles,
   readSnapshotRef,
   type SnapshotStores,
   withOwnFiles,
@@ -26,26 +27,30 @@ type Sizes = ReadonlyMap<Digest, number>;
 /**
  * Divides the disk among the `offered` snapshots and the newest that was ever offered, and removes all other fetched
  * pieces. Newer ones come first. A snapshot is admitted if all newer ones are, and any of them could be installed beside
- * the pieces of all. The result depends only on the size of the disk, and not on what has been fetched so far.
+ * the pieces of all. The result depends only on the size of the disk, and not on what has been fetched so far. If
+ * pieces cannot be removed, it calls `onKept` with the error, and they count as used space.
  */
 export function allotSpace(
   stores: SnapshotStores,
   offered: readonly EpochSnapshot[],
   roomBytes: () => number,
+  onKept: (error: unknown) => void,
 ): Promise<Allotment> {
   const { state, snapshots: files } = stores;
   return withOwnFiles(stores, async ({ sizes: own }, keepOnly) => {
     // Bound: one offer for each known source, one for all strangers, and the newest; `snapshotPiecesMax` for each list.
-    const candidates = new Map<Digest, Sizes>();
+    const candidates = new Map<Digest, ListedFiles>();
     for (const snapshot of candidatesAmong(state, offered))
-      candidates.set(snapshot.digest, (await filesOf(files, [snapshot])).sizes);
-    const keep = async (digests: Iterable<Digest>): Promise<void> => {
-      const pieces = [...digests].flatMap((digest) => [...(candidates.get(digest)?.keys() ?? [])]);
-      await keepOnly([...candidates.keys(), ...pieces]);
-    };
-    await keep(candidates.keys());
+      candidates.set(snapshot.digest, await filesOf(files, [snapshot]));
+    const keep = (digests: Pick<ReadonlySet<Digest>, "has">): Promise<void> =>
+      keepOnly(
+        [...candidates].map(([digest, all]) =>
+          digests.has(digest) ? all : { ...all, sizes: new Map([[digest, 0]]) },
+        ),
+      ).catch(onKept);
+    await keep(candidates);
     const names = new Set(await files.names());
-    const listed = new Map([...candidates.values()].flatMap((sizes) => [...sizes]));
+    const listed = new Map([...candidates.values()].flatMap(({ sizes }) => [...sizes]));
     const fetchedBytes = sumOf(listed, (name) => names.has(name) && !own.has(name));
     const { spareBytes, ...result } = divide(candidates, {
       own,
@@ -73,12 +78,12 @@ function candidatesAmong(
 
 /** `budget` is the room that the disk would have without any fetched piece. */
 function divide(
-  candidates: ReadonlyMap<Digest, Sizes>,
+  candidates: ReadonlyMap<Digest, ListedFiles>,
   { own, ownBytes, budget }: { own: Sizes; ownBytes: number; budget: number },
 ): Omit<Allotment, "roomMinBytes"> & { readonly spareBytes: number } {
   const admitted = new Set<Digest>();
   let [downloadBytes, growthBytes, spareBytes] = [0, 0, Number.POSITIVE_INFINITY];
-  for (const [digest, sizes] of candidates) {
+  for (const [digest, { sizes }] of candidates) {
     const newBytes = sumOf(sizes, (name) => !own.has(name));
     // An installation removes the host's own snapshots, and overwrites the state that they were made from.
     const installBytes =

@@ -27,15 +27,6 @@ export function offerName(snapshot: Digest): Digest {
 /** An offer is a checkpoint, a leaf and up to 64 hashes. */
 const offerBytesMax = limits.noteBytesMax + 4096;
 
-/** Errors that say nothing about the file that is being opened, so it is not replaced. */
-const resourceErrors: ReadonlySet<unknown> = new Set([
-  "EMFILE",
-  "ENFILE",
-  "ENOMEM",
-  "ENOSPC",
-  "EDQUOT",
-]);
-
 function ifIntact(ref: SnapshotRef, content: Uint8Array | undefined): Uint8Array | undefined {
   return content?.length === ref.bytes && sha256(content) === ref.digest ? content : undefined;
 }
@@ -55,6 +46,7 @@ export class SnapshotFiles {
   readonly #directory: string;
   #exclusive: Promise<unknown> = Promise.resolve();
   #creations = 0;
+  #replacements = 0;
 
   constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
@@ -154,29 +146,38 @@ export class SnapshotFiles {
 
   /** Writes a piece whose digest the caller has checked. The file's name is durable once {@link sync} has resolved. */
   async put({ digest }: Pick<SnapshotRef, "digest">, content: Uint8Array): Promise<void> {
-    // Another snapshot, or an installation, may count on an intact file.
-    const stored = await this.#readUpTo(digest, content.length + 1).catch(() => undefined);
-    const isIntact = stored !== undefined && equalBytes(stored, content);
-    return isIntact ? this.makeDurable(digest, content) : this.#write(digest, content);
+    const stored = await this.#readUpTo(digest, content.length + 1)
+      .catch(ignoreAbsent)
+      .catch(() => "unreadable" as const);
+    if (stored === undefined) return this.#writeNew(digest, content);
+    const isIntact = stored !== "unreadable" && equalBytes(stored, content);
+    return isIntact ? this.makeDurable(digest, content) : this.#replace(digest, content);
   }
 
-  /** Syncs a stored piece, which a killed process may have only written. If that fails, it writes the piece again. */
+  /** Syncs a stored piece, which a killed process may have only written. If that fails, it replaces the file. */
   async makeDurable(name: Digest, content: Uint8Array): Promise<void> {
     try {
       const file = await this.#files.open(join(this.#directory, name), constants.O_RDWR);
       await file.datasync().finally(() => file.close());
     } catch {
-      await this.#write(name, content);
+      await this.#replace(name, content);
     }
   }
 
-  async #write(name: Digest, content: Uint8Array): Promise<void> {
-    const path = join(this.#directory, name);
-    const file = await this.#create(name).catch(async (error: NodeJS.ErrnoException) => {
-      if (resourceErrors.has(error.code)) throw error;
-      await this.#files.unlink(path).catch(() => Promise.reject(error));
-      return this.#create(name);
+  /** The old file stays until the new one is durable. It may be intact, and a snapshot may count on it. */
+  async #replace(name: Digest, content: Uint8Array): Promise<void> {
+    const temporary = sha256Text(`replacement ${this.#replacements++} ${name}`);
+    await this.#writeNew(temporary, content);
+    const path = join(this.#directory, temporary);
+    await this.#files.rename(path, join(this.#directory, name)).catch(async (error: unknown) => {
+      await this.#files.unlink(path).catch(() => undefined);
+      throw error;
     });
+  }
+
+  async #writeNew(name: Digest, content: Uint8Array): Promise<void> {
+    const path = join(this.#directory, name);
+    const file = await this.#create(name);
     try {
       await writeFully(file, [content], 0);
       await file.datasync();

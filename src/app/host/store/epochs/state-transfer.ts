@@ -31,6 +31,7 @@ import {
   filesOf,
   hasAllPieces,
   historyPieces,
+  namesToKeep,
   omitsHistory,
   readPieceList,
   readSnapshotRef,
@@ -74,16 +75,15 @@ async function removeOtherSnapshots(
   { state, snapshots }: SnapshotStores,
   snapshot: EpochSnapshot,
 ): Promise<void> {
-  const { sizes, isComplete } = await filesOf(snapshots, [snapshot]);
-  if (!isComplete) return;
+  const installed = await filesOf(snapshots, [snapshot]);
+  if (!installed.isComplete) return;
   const newest = await filesOf(snapshots, [readSnapshotRef(state, logKeys.fetching) ?? []].flat());
+  const kept = new Set([installed, newest].flatMap(namesToKeep));
   state.write([
     [logKeys.snapshot, undefined],
     [logKeys.unconfirmedSnapshot, undefined],
   ]);
-  await snapshots.exclusively(() =>
-    snapshots.keepOnly(new Set([...sizes.keys(), ...newest.sizes.keys()]), () => state.flushed()),
-  );
+  await snapshots.exclusively(() => snapshots.keepOnly(kept, () => state.flushed()));
 }
 
 interface RestoreSource {

@@ -165,7 +165,8 @@ export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochS
 
 /**
  * Removes pieces that belong to no stored snapshot. A host that `isBehind` a later epoch also keeps those of the newest
- * snapshot that it is fetching. It removes nothing if a list cannot be read, or one of a stored snapshot is damaged.
+ * snapshot that it is fetching. It removes nothing if a stored snapshot's list is damaged, and throws if a list is
+ * unreadable.
  */
 export function removeOrphanedPieces(
   stores: SnapshotStores,
@@ -176,34 +177,46 @@ export function removeOrphanedPieces(
     if (!isBehind && state.get(logKeys.fetching) !== undefined)
       state.write([[logKeys.fetching, undefined]]);
     const marked = [readSnapshotRef(state, logKeys.fetching) ?? []].flat();
-    const fetched = await filesOf(snapshots, marked).catch(() => undefined);
-    if (fetched !== undefined && own.isComplete) await keepOnly(fetched.sizes.keys());
+    const fetched = await filesOf(snapshots, marked);
+    const isOwnDamaged = !own.isComplete && own.errors.length === 0;
+    if (!isOwnDamaged) await keepOnly([fetched]);
   });
 }
 
-/** The names and sizes of the files of some snapshots. It is not complete if a list is missing or damaged. */
-interface ListedFiles {
+/** The names and sizes of the files of some snapshots. It is not complete if a list is missing, damaged or unreadable. */
+export interface ListedFiles {
   readonly sizes: ReadonlyMap<Digest, number>;
   readonly isComplete: boolean;
+  /** The errors of the disk, one for each unreadable list. */
+  readonly errors: readonly unknown[];
+}
+
+/** Returns the names that a removal must spare. Throws if a list is unreadable, because it may name any file. */
+export function namesToKeep({ sizes, errors }: ListedFiles): readonly Digest[] {
+  if (errors.length > 0) throw errors[0];
+  return [...sizes.keys()];
 }
 
 /**
  * Runs work that removes pieces. It gets the files of the stored snapshots, and a function that removes all files but
  * those and the given ones. That function does nothing while a snapshot is being created, because no list names its
- * pieces yet, while an installation is scheduled, or if a list of a stored snapshot cannot be read.
+ * pieces yet, or while an installation is scheduled. It throws if one of their lists cannot be read.
  */
 export function withOwnFiles<T>(
   { state, snapshots }: SnapshotStores,
-  work: (own: ListedFiles, keepOnly: (others: Iterable<Digest>) => Promise<void>) => Promise<T>,
+  work: (
+    own: ListedFiles,
+    keepOnly: (others: readonly ListedFiles[]) => Promise<void>,
+  ) => Promise<T>,
 ): Promise<T> {
   return snapshots.exclusively(async () => {
     // The lock keeps a creation from beginning, but not from ending. So both facts are read at one moment.
     const mayRemove = !snapshots.isCreating && state.get(logKeys.transfer) === undefined;
-    const own = await filesOf(snapshots, storedSnapshots(state)).catch(() => undefined);
-    return work(own ?? { sizes: new Map(), isComplete: false }, async (others) => {
-      if (!mayRemove || own === undefined) return;
+    const own = await filesOf(snapshots, storedSnapshots(state));
+    return work(own, async (others) => {
+      const kept = new Set([own, ...others].flatMap(namesToKeep));
       // After a crash, the state must not refer to a snapshot that is removed.
-      await snapshots.keepOnly(new Set([...own.sizes.keys(), ...others]), () => state.flushed());
+      if (mayRemove) await snapshots.keepOnly(kept, () => state.flushed());
     });
   });
 }
@@ -214,16 +227,18 @@ export async function filesOf(
   snapshots: readonly SnapshotRef[],
 ): Promise<ListedFiles> {
   const sizes = new Map<Digest, number>();
+  const errors: unknown[] = [];
+  const onError = (error: unknown): undefined => void errors.push(error);
   let isComplete = true;
   for (const snapshot of snapshots) {
-    const list = await readPieceList(files, snapshot);
-    const history = await historyPieces(files, snapshot);
-    isComplete &&= list.ok && history !== undefined;
-    const pieces = [snapshot, ...(list.ok ? list.value.pieces : []), ...(history ?? [])];
+    const list = await readPieceList(files, snapshot).catch(onError);
+    const history = await historyPieces(files, snapshot).catch(onError);
+    isComplete &&= list?.ok === true && history !== undefined;
+    const pieces = [snapshot, ...(list?.ok ? list.value.pieces : []), ...(history ?? [])];
     for (const { digest: name, bytes } of pieces) sizes.set(name, bytes);
     for (const nameOf of [historyListName, offerName]) sizes.set(nameOf(snapshot.digest), 0);
   }
-  return { sizes, isComplete };
+  return { sizes, isComplete, errors };
 }
 
 /** Reads the list of a snapshot's pieces. Error codes: NOT_FOUND, MALFORMED_*. */
