@@ -213,3 +213,22 @@ test("a check reports an unreadable list, and repairs it", async () => {
     assert.deepEqual(found, [{ name: snapshot.digest, epoch: 1, isRepaired: !!fetchPiece }]);
   }
 });
+
+test("a file is read to its end, however few bytes each read returns", async () => {
+  const { gate, disk, snapshot, copy } = await gateOf();
+  await copy([snapshot]);
+  const open = disk.open.bind(disk);
+  disk.open = async (path, flags) => {
+    const file = await open(path, flags);
+    return { ...file, read: (into, offset, _, at) => file.read(into, offset, 1, at) };
+  };
+  assert.equal(await gate.has(snapshot), true);
+});
+
+test("a piece that cannot be removed does not keep the others", async () => {
+  const { disk, store, snapshot, pieces, copy } = await gateOf();
+  await copy([snapshot, ...pieces]);
+  disk.plan({ step: 1, what: "eio" });
+  await assert.rejects(removeOrphanedPieces(store), { code: "EIO" });
+  assert.equal((await store.snapshots.names()).length, 1);
+});

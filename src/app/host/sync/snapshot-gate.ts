@@ -1,4 +1,4 @@
-import { type Digest, fail, ok, type Result } from "../../../core/base/index.ts";
+import { fail, ok, type Result } from "../../../core/base/index.ts";
 import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
@@ -28,8 +28,6 @@ export class SnapshotGate {
   readonly #roomBytes: () => number;
   readonly #log: Pick<Log, "warn">;
   #allotment: Allotment | undefined;
-  /** Two slots may deliver the same piece. Bound: the pieces of the open requests. */
-  readonly #writing = new Map<Digest, Promise<void>>();
 
   constructor({ store, trust, room, log }: SnapshotGateDeps) {
     this.#store = store;
@@ -80,11 +78,7 @@ export class SnapshotGate {
     if (bytes.length !== ref.bytes || sha256(bytes) !== ref.digest)
       return fail("WRONG_PIECE", "a piece of the snapshot does not have its digest");
     requireRoom(ref.bytes, this.#roomBytes());
-    const writing =
-      this.#writing.get(ref.digest) ??
-      this.#store.snapshots.put(ref, bytes).finally(() => this.#writing.delete(ref.digest));
-    this.#writing.set(ref.digest, writing);
-    await writing;
+    await this.#store.snapshots.put(ref, bytes);
     return ok(undefined);
   }
 

@@ -46,7 +46,8 @@ export class SnapshotFiles {
   readonly #directory: string;
   #exclusive: Promise<unknown> = Promise.resolve();
   #creations = 0;
-  #replacements = 0;
+  /** The last write of each file that is being written. Bound: the open requests for pieces, and a creation. */
+  readonly #writes = new Map<Digest, Promise<void>>();
 
   constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
@@ -108,7 +109,14 @@ export class SnapshotFiles {
     const file = await this.#files.open(path, constants.O_RDONLY);
     try {
       const content = Buffer.alloc(bytes);
-      return content.subarray(0, (await file.read(content, 0, bytes, 0)).bytesRead);
+      // A read that meets a bad sector returns the bytes before it. Only the next one fails.
+      let offset = 0;
+      while (offset < bytes) {
+        const { bytesRead } = await file.read(content, offset, bytes - offset, offset);
+        if (bytesRead === 0) break;
+        offset += bytesRead;
+      }
+      return content.subarray(0, offset);
     } catch (error) {
       throw withPath(error, path);
     } finally {
@@ -145,17 +153,34 @@ export class SnapshotFiles {
   }
 
   /** Writes a piece whose digest the caller has checked. The file's name is durable once {@link sync} has resolved. */
-  async put({ digest }: Pick<SnapshotRef, "digest">, content: Uint8Array): Promise<void> {
+  put({ digest }: Pick<SnapshotRef, "digest">, content: Uint8Array): Promise<void> {
+    return this.#inTurn(digest, () => this.#put(digest, content));
+  }
+
+  /** Syncs a stored piece, which a killed process may have only written. If that fails, it replaces the file. */
+  makeDurable(name: Digest, content: Uint8Array): Promise<void> {
+    return this.#inTurn(name, () => this.#makeDurable(name, content));
+  }
+
+  /** Runs the writes of one file one after another: two sources, and a creation, may all supply the same piece. */
+  #inTurn(name: Digest, write: () => Promise<void>): Promise<void> {
+    const done = (this.#writes.get(name)?.then(write, write) ?? write()).finally(() => {
+      if (this.#writes.get(name) === done) this.#writes.delete(name);
+    });
+    this.#writes.set(name, done);
+    return done;
+  }
+
+  async #put(digest: Digest, content: Uint8Array): Promise<void> {
     const stored = await this.#readUpTo(digest, content.length + 1)
       .catch(ignoreAbsent)
       .catch(() => "unreadable" as const);
     if (stored === undefined) return this.#writeNew(digest, content);
     const isIntact = stored !== "unreadable" && equalBytes(stored, content);
-    return isIntact ? this.makeDurable(digest, content) : this.#replace(digest, content);
+    return isIntact ? this.#makeDurable(digest, content) : this.#replace(digest, content);
   }
 
-  /** Syncs a stored piece, which a killed process may have only written. If that fails, it replaces the file. */
-  async makeDurable(name: Digest, content: Uint8Array): Promise<void> {
+  async #makeDurable(name: Digest, content: Uint8Array): Promise<void> {
     try {
       const file = await this.#files.open(join(this.#directory, name), constants.O_RDWR);
       await file.datasync().finally(() => file.close());
@@ -166,7 +191,7 @@ export class SnapshotFiles {
 
   /** The old file stays until the new one is durable. It may be intact, and a snapshot may count on it. */
   async #replace(name: Digest, content: Uint8Array): Promise<void> {
-    const temporary = sha256Text(`replacement ${this.#replacements++} ${name}`);
+    const temporary = sha256Text(`replacement ${name}`);
     await this.#writeNew(temporary, content);
     const path = join(this.#directory, temporary);
     await this.#files.rename(path, join(this.#directory, name)).catch(async (error: unknown) => {
@@ -200,7 +225,10 @@ export class SnapshotFiles {
     const orphans = (await this.names()).filter((name) => !retained.has(name));
     if (orphans.length === 0) return;
     await before();
-    for (const name of orphans) await this.#files.unlink(join(this.#directory, name));
+    const errors: unknown[] = [];
+    for (const name of orphans)
+      await this.#files.unlink(join(this.#directory, name)).catch((error) => errors.push(error));
     await this.sync();
+    if (errors.length > 0) throw errors[0];
   }
 }
