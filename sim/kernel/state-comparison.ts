@@ -14,7 +14,9 @@ export class StateComparison {
   readonly #hosts: readonly ComparedHost[];
   readonly #imageOf: (state: SimStateStore) => string;
   /** Position → host → its state there. */
-  readonly #images = new Map<string, Map<string, string>>();
+  readonly #images = new Map<string, Map<string, readonly string[]>>();
+  /** One copy of each line. Whole images of a busy network would take gigabytes. */
+  readonly #lines = new Map<string, string>();
 
   /** Begins to record. `imageOf` returns the replicated entries of a store, one in each line. */
   constructor(hosts: readonly ComparedHost[], imageOf: (state: SimStateStore) => string) {
@@ -27,8 +29,18 @@ export class StateComparison {
     const stored = readMirrorState(state);
     if (stored === undefined) return;
     const position = `commit ${stored.commit.index}${stored.membership.next ? ", the end of an epoch" : ""}`;
-    const images = this.#images.get(position) ?? new Map<string, string>();
-    this.#images.set(position, images.set(id, this.#imageOf(state)));
+    const images = this.#images.get(position) ?? new Map<string, readonly string[]>();
+    const lines = this.#imageOf(state)
+      .split("\n")
+      .map((line) => this.#intern(line));
+    this.#images.set(position, images.set(id, lines));
+  }
+
+  #intern(line: string): string {
+    // A slice would keep its whole image in memory.
+    const copy = this.#lines.get(line) ?? Buffer.from(line).toString();
+    this.#lines.set(copy, copy);
+    return copy;
   }
 
   /** Stops recording, and describes the first difference. Every host must have been compared with the writer `reference`. */
@@ -56,11 +68,12 @@ export class StateComparison {
   }
 }
 
-function differenceIn(images: ReadonlyMap<string, string>): string | undefined {
-  const [[firstId, first] = ["", ""], ...others] = images;
-  const [id, image] = others.find(([, other]) => other !== first) ?? [];
-  if (image === undefined) return undefined;
-  const expected = first.split("\n");
-  const line = image.split("\n").find((entry, i) => entry !== expected[i]) ?? "a missing line";
-  return `${id} has another state than ${firstId}: ${line.slice(0, 200)}`;
+function differenceIn(images: ReadonlyMap<string, readonly string[]>): string | undefined {
+  const [[firstId, expected] = ["", []], ...others] = images;
+  for (const [id, lines] of others) {
+    const line = lines.find((entry, i) => entry !== expected[i]);
+    if (line !== undefined || lines.length < expected.length)
+      return `${id} has another state than ${firstId}: ${line?.slice(0, 200) ?? "a missing line"}`;
+  }
+  return undefined;
 }

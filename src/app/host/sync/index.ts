@@ -12,6 +12,7 @@
 export { AppendGate } from "./append-gate.ts";
 export { CatchUp } from "./catch-up.ts";
 export { CommitGate } from "./commit-gate.ts";
+export { followResponseShape } from "./follow-response.ts";
 export { FollowService } from "./follow-service.ts";
 export { Heads } from "./heads.ts";
 export { HopGate } from "./hop-gate.ts";
