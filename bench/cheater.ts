@@ -9,7 +9,7 @@ import {
   isPbftMessage,
   pbftConfigOf,
   voteBytes,
-} from "../src/core/pbft/index.ts";
+} from "../src/core/pipelined-pbft/index.ts";
 import { loadKeyFile } from "../src/io/files/index.ts";
 import { Links } from "../src/io/transport/links.ts";
 import { type BroadcastInterceptor, equivocating, withholding } from "../testing/faults/index.ts";

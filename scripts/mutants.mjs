@@ -104,7 +104,7 @@ function plant({ file, find, put }) {
 /** Returns the simulated worlds that run the code of a source file. */
 function worldsOf(file) {
   if (/\/register(s|-server)?\//.test(file)) return [{ registers: true }];
-  if (/core\/pbft/.test(file)) return [{ consensus: "pbft" }, { consensus: "collector" }];
+  if (/core\/pipelined-pbft/.test(file)) return [{ consensus: "pbft" }, { consensus: "collector" }];
   if (
     /core\/(committee|proof|sync)|host\/sync|succession|app\/host\/store\/\w+\/(state-transfer|rewind|replay|rebuild|epoch-trail|contested)/.test(
       file,

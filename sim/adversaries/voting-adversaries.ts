@@ -11,7 +11,7 @@ import {
   type Vote,
   viewChangeBytes,
   voteBytes,
-} from "../../src/core/pbft/index.ts";
+} from "../../src/core/pipelined-pbft/index.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
 import type { WorldContext } from "../consensus/world-context.ts";
 import { type Adversary, interceptOutgoing, perFrame, randomDigest } from "./adversary.ts";

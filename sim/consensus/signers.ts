@@ -7,7 +7,7 @@ import {
   readCertificate as readDagCertificate,
   verifySignedHeader as readSignedHeader,
 } from "../../src/core/dag/index.ts";
-import { readCertificate, voteBytes } from "../../src/core/pbft/index.ts";
+import { readCertificate, voteBytes } from "../../src/core/pipelined-pbft/index.ts";
 import type { WorldContext } from "./world-context.ts";
 
 type Committee = Pick<WorldContext, "network" | "signatures">;

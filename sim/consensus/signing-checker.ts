@@ -1,5 +1,5 @@
 import type { Author } from "../../src/core/base/index.ts";
-import { isPbftMessage } from "../../src/core/pbft/index.ts";
+import { isPbftMessage } from "../../src/core/pipelined-pbft/index.ts";
 import type { Fail } from "../kernel/checks.ts";
 import { decodeMessage, unwrapRelayed } from "./messages.ts";
 import { readSignedStatement, readViewChange } from "./signed-statements.ts";

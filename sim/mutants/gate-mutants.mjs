@@ -241,11 +241,11 @@ export const gateMutants = [
     test: "core/mirror/fallback-eviction",
   },
   {
-    file: "core/pbft/agreement.js",
+    file: "core/pipelined-pbft/agreement.js",
     find: "isBackdated(batch, this.#examined.time)",
     put: "false",
     says: "a primary can backdate a batch by the timeouts of failed views",
-    test: "core/pbft/agreement",
+    test: "core/pipelined-pbft/agreement",
   },
   {
     file: "core/mirror/governance/share-faults.js",
@@ -262,18 +262,18 @@ export const gateMutants = [
     story: "hides its pauses",
   },
   {
-    file: "core/pbft/agreement.js",
+    file: "core/pipelined-pbft/agreement.js",
     find: "isReturning: true",
     put: "isReturning: false",
     says: "old releases convict a writer for a vote that it lost with its disk",
-    test: "core/pbft/pbft-lost-disk",
+    test: "core/pipelined-pbft/pbft-lost-disk",
   },
   {
     file: "core/accountability/verdict.js",
     find: 'hasRule("forgottenVotes", ordered)',
     put: "false",
     says: "version 5 convicts a writer for a vote that it lost with its disk",
-    test: "core/pbft/pbft-lost-disk",
+    test: "core/pipelined-pbft/pbft-lost-disk",
   },
   {
     file: "app/host/content/attempt-limit.js",
@@ -284,18 +284,18 @@ export const gateMutants = [
     title: "no longer needed",
   },
   {
-    file: "core/pbft/participant.js",
+    file: "core/pipelined-pbft/participant.js",
     find: "this.#detectAmnesia(slot);",
     put: ";",
     says: "a restored primary overlooks its proposal in a peer's tip",
-    test: "core/pbft/pbft-lost-disk",
+    test: "core/pipelined-pbft/pbft-lost-disk",
   },
   {
-    file: "core/pbft/participant.js",
+    file: "core/pipelined-pbft/participant.js",
     find: 'if ("vote" in message)',
     put: "if (false)",
     says: "a replayed vote makes a restored primary believe that it remembers it",
-    test: "core/pbft/pbft-lost-disk",
+    test: "core/pipelined-pbft/pbft-lost-disk",
   },
   {
     file: "app/host/content/source-transfers.js",
@@ -305,11 +305,11 @@ export const gateMutants = [
     test: "app/content/content-swarm",
   },
   {
-    file: "core/pbft/agreement.js",
+    file: "core/pipelined-pbft/agreement.js",
     find: "batch.index >= this.#loggedIndex + window",
     put: "false",
     says: "a writer's view drops out of the log that a restart reads",
-    test: "core/pbft/left-view",
+    test: "core/pipelined-pbft/left-view",
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",

@@ -38,11 +38,11 @@ export const pastFaults = [
   },
   // ── something is tried only once, or after one event ──
   {
-    file: "core/pbft/participant.js",
+    file: "core/pipelined-pbft/participant.js",
     find: "this.#repeatRequest(monotonicMs);",
     put: "",
     says: "past fault 745dbb34: a dropped request is never repeated",
-    test: "core/pbft/faulty-primary",
+    test: "core/pipelined-pbft/faulty-primary",
     worlds: voting,
   },
   {
@@ -86,11 +86,11 @@ export const pastFaults = [
     worlds: dagAbsences,
   },
   {
-    file: "core/pbft/participant.js",
+    file: "core/pipelined-pbft/participant.js",
     find: "this.#synchroniser.settleRequest(peer);",
     put: ";",
     says: "past fault eb7711a6: request windows starve pbft",
-    test: "core/pbft/pbft-requests",
+    test: "core/pipelined-pbft/pbft-requests",
     worlds: voting,
   },
   {

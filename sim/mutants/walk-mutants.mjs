@@ -101,17 +101,17 @@ export const walkMutants = [
     story: "a writer missed a write",
   },
   {
-    file: "core/pbft/view.js",
+    file: "core/pipelined-pbft/view.js",
     find: "return isFromPrimary && !this.isBaseFinal",
     put: "return false && !this.isBaseFinal",
     says: "the first opening of a view counts, whoever sends it",
   },
   {
-    file: "core/pbft/agreement.js",
+    file: "core/pipelined-pbft/agreement.js",
     find: "if (primary === self && this.mayVote)",
     put: "if (false)",
     says: "a primary enters its own view with a peer's opening",
-    test: "core/pbft/agreement",
+    test: "core/pipelined-pbft/agreement",
   },
   {
     file: "core/committee/membership.js",
@@ -154,10 +154,14 @@ export const walkMutants = [
     test: "core/dag/catch-up-signing",
   },
   {
-    file: "core/pbft/participant.js",
+    file: "core/pipelined-pbft/participant.js",
     find: "this.#wake(monotonicMs + nudgeRate.everyMs);",
     put: "",
-    also: ["core/pbft/participant.js", "accepted.index + votedAheadMax", "accepted.index + 16"],
+    also: [
+      "core/pipelined-pbft/participant.js",
+      "accepted.index + votedAheadMax",
+      "accepted.index + 16",
+    ],
     says: "a returning writer asks once for batches, and for too few",
   },
   {
@@ -207,7 +211,7 @@ export const walkMutants = [
     story: "a client that writes far ahead",
   },
   {
-    file: "core/pbft/crash-recovery.js",
+    file: "core/pipelined-pbft/crash-recovery.js",
     find: "position.view > this.#highestView ||",
     put: "position.view > floor.view ||",
     says: "pbft: a writer that lost its disk believes only proven views",

@@ -1,5 +1,5 @@
 import { blockFromWire, leadersOf } from "../../src/core/dag/index.ts";
-import { decodePbftMessage, isPbftMessage } from "../../src/core/pbft/index.ts";
+import { decodePbftMessage, isPbftMessage } from "../../src/core/pipelined-pbft/index.ts";
 import { decodeMessage } from "../consensus/messages.ts";
 import type { World } from "../consensus/world.ts";
 import type { SimEvent } from "../consensus/world-context.ts";

@@ -121,7 +121,7 @@ test("docs/spec/wire.md describes every message", () => {
   );
   const files = [
     "src/core/dag/messages.ts",
-    "src/core/pbft/messages.ts",
+    "src/core/pipelined-pbft/messages.ts",
     "src/core/replica/messages.ts",
     "src/core/broadcast/relay-messages.ts",
   ];

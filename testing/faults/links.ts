@@ -10,7 +10,7 @@ import {
   verifyBlock,
   wireOf,
 } from "../../src/core/dag/index.ts";
-import { decodePbftMessage, isPbftMessage } from "../../src/core/pbft/index.ts";
+import { decodePbftMessage, isPbftMessage } from "../../src/core/pipelined-pbft/index.ts";
 
 /** A frame, and the peers that receive it. */
 interface Multicast {

@@ -17,7 +17,7 @@ import {
   type Vote,
   viewChangeBytes,
   voteBytes,
-} from "../../src/core/pbft/index.ts";
+} from "../../src/core/pipelined-pbft/index.ts";
 import type { KeyLoader } from "./keys.ts";
 import { override } from "./override.ts";
 

@@ -1,5 +1,5 @@
 /**
- * The interface between a host and a consensus algorithm. `core/dag` and `core/pbft` implement it, and
+ * The interface between a host and a consensus algorithm. `core/dag` and `core/pipelined-pbft` implement it, and
  * `smalti/conformance` publishes its types, so their names and members are public.
  *
  * Read `contract.ts` first: `Consensus` is one writer's state machine, with its inputs, records and effects.

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { collector, isPbftMessage, pbft } from "../../../src/core/pbft/index.ts";
+import { collector, isPbftMessage, pbft } from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 import { tier } from "../../support/scope.ts";
 

@@ -7,8 +7,8 @@ import {
 } from "../../../../src/core/accountability/index.ts";
 import { Author, defined } from "../../../../src/core/base/index.ts";
 import { decodeStateBody } from "../../../../src/core/mirror/index.ts";
-import { viewChangeBytes } from "../../../../src/core/pbft/view-change.ts";
-import { voteBytes } from "../../../../src/core/pbft/vote.ts";
+import { viewChangeBytes } from "../../../../src/core/pipelined-pbft/view-change.ts";
+import { voteBytes } from "../../../../src/core/pipelined-pbft/vote.ts";
 import { misbehaviours } from "../../mirror/evidence-cases.ts";
 import {
   type Cast,

@@ -18,8 +18,8 @@ import {
   readBatch,
   type Vote,
   voteBytes,
-} from "../../../src/core/pbft/index.ts";
-import { type ViewChange, viewChangeBytes } from "../../../src/core/pbft/view-change.ts";
+} from "../../../src/core/pipelined-pbft/index.ts";
+import { type ViewChange, viewChangeBytes } from "../../../src/core/pipelined-pbft/view-change.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
 type Proposal = Extract<PbftMessage, { type: "propose" }>;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Author } from "../../../src/core/base/index.ts";
 import { encodePayload, messagesOf, segmentOf } from "../../../src/core/consensus/index.ts";
-import { readRequest } from "../../../src/core/pbft/batch.ts";
+import { readRequest } from "../../../src/core/pipelined-pbft/batch.ts";
 import {
   collector,
   decodePbftMessage,
@@ -12,7 +12,7 @@ import {
   pbft,
   pbftConfigOf,
   requestSigner,
-} from "../../../src/core/pbft/index.ts";
+} from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet, type ConformanceWriter } from "../../../testing/conformance/index.ts";
 
 const textsOf = ({ accepted }: Pick<ConformanceWriter, "accepted">): readonly string[] =>

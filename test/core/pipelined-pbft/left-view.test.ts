@@ -4,7 +4,11 @@ import { test } from "node:test";
 import { logKeys } from "../../../src/app/host/store/keys.ts";
 import { Author, defined } from "../../../src/core/base/index.ts";
 import { networkOf } from "../../../src/core/committee/index.ts";
-import { collector, decodePbftMessage, encodePbftMessage } from "../../../src/core/pbft/index.ts";
+import {
+  collector,
+  decodePbftMessage,
+  encodePbftMessage,
+} from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
 test("a writer that left its view alone remembers that after a restart long afterwards", async () => {

@@ -15,7 +15,7 @@ import {
   pbftConfigOf,
   requestSigner,
   voteBytes,
-} from "../../../src/core/pbft/index.ts";
+} from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
 const faults = { n: 4, f: 1, c: 0, k: 0 };

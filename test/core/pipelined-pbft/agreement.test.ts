@@ -4,8 +4,8 @@ import { beforeEach, describe, test } from "node:test";
 import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { Author, type Digest, limits } from "../../../src/core/base/index.ts";
 import { encodePayload, type Submission, segmentOf } from "../../../src/core/consensus/index.ts";
-import { Agreement } from "../../../src/core/pbft/agreement.ts";
-import type { AgreementOutput } from "../../../src/core/pbft/agreement-output.ts";
+import { Agreement } from "../../../src/core/pipelined-pbft/agreement.ts";
+import type { AgreementOutput } from "../../../src/core/pipelined-pbft/agreement-output.ts";
 import {
   type Batch,
   genesisBatch,
@@ -13,20 +13,20 @@ import {
   nextBatch,
   type Request,
   requestSigner,
-} from "../../../src/core/pbft/batch.ts";
-import type { PbftConfig } from "../../../src/core/pbft/config.ts";
-import { receiveData, receiveRange } from "../../../src/core/pbft/intake.ts";
-import { verifyChain } from "../../../src/core/pbft/range.ts";
-import { requestRecord, viewStateRecord } from "../../../src/core/pbft/records.ts";
-import { Requests } from "../../../src/core/pbft/requests.ts";
-import { type NewView, viewChangeBytes } from "../../../src/core/pbft/view-change.ts";
+} from "../../../src/core/pipelined-pbft/batch.ts";
+import type { PbftConfig } from "../../../src/core/pipelined-pbft/config.ts";
+import { receiveData, receiveRange } from "../../../src/core/pipelined-pbft/intake.ts";
+import { verifyChain } from "../../../src/core/pipelined-pbft/range.ts";
+import { requestRecord, viewStateRecord } from "../../../src/core/pipelined-pbft/records.ts";
+import { Requests } from "../../../src/core/pipelined-pbft/requests.ts";
+import { type NewView, viewChangeBytes } from "../../../src/core/pipelined-pbft/view-change.ts";
 import {
   genesisTip,
   type Phase,
   type Vote,
   type VoteCertificate,
   voteBytes,
-} from "../../../src/core/pbft/vote.ts";
+} from "../../../src/core/pipelined-pbft/vote.ts";
 
 const signatures = createSignatures(false);
 const sign = (author: number) => (message: Uint8Array) =>

@@ -7,23 +7,23 @@ import { algorithms } from "../../../src/app/shared/genesis/index.ts";
 import { decodeEvidence } from "../../../src/core/accountability/evidence.ts";
 import { encodeEvidence } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest } from "../../../src/core/base/index.ts";
-import { Ballots } from "../../../src/core/pbft/ballots.ts";
-import { genesisBatch, nextBatch } from "../../../src/core/pbft/batch.ts";
-import type { PbftConfig } from "../../../src/core/pbft/config.ts";
-import { CrashRecovery } from "../../../src/core/pbft/crash-recovery.ts";
-import { judgePbft, proveDoubleVote } from "../../../src/core/pbft/misbehaviour.ts";
-import { NetworkTime, timeAfter } from "../../../src/core/pbft/network-time.ts";
+import { Ballots } from "../../../src/core/pipelined-pbft/ballots.ts";
+import { genesisBatch, nextBatch } from "../../../src/core/pipelined-pbft/batch.ts";
+import type { PbftConfig } from "../../../src/core/pipelined-pbft/config.ts";
+import { CrashRecovery } from "../../../src/core/pipelined-pbft/crash-recovery.ts";
+import { judgePbft, proveDoubleVote } from "../../../src/core/pipelined-pbft/misbehaviour.ts";
+import { NetworkTime, timeAfter } from "../../../src/core/pipelined-pbft/network-time.ts";
 import {
   acceptedRecord,
   type PbftRecord,
   proposedRecord,
   viewStateRecord,
-} from "../../../src/core/pbft/records.ts";
+} from "../../../src/core/pipelined-pbft/records.ts";
 import {
   type ViewChange,
   verifyNewView,
   viewChangeBytes,
-} from "../../../src/core/pbft/view-change.ts";
+} from "../../../src/core/pipelined-pbft/view-change.ts";
 import {
   genesisTip,
   isSigned,
@@ -32,7 +32,7 @@ import {
   type VoteCertificate,
   verifyCertificate,
   voteBytes,
-} from "../../../src/core/pbft/vote.ts";
+} from "../../../src/core/pipelined-pbft/vote.ts";
 
 const signatures = createSignatures(false);
 const { verifier } = signatures;

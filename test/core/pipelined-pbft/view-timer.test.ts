@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author, type Digest } from "../../../src/core/base/index.ts";
-import type { PbftConfig } from "../../../src/core/pbft/config.ts";
-import { ViewTimer } from "../../../src/core/pbft/view-timer.ts";
+import type { PbftConfig } from "../../../src/core/pipelined-pbft/config.ts";
+import { ViewTimer } from "../../../src/core/pipelined-pbft/view-timer.ts";
 
 const config: PbftConfig = {
   group: "a".repeat(64) as Digest,

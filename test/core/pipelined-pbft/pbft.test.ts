@@ -1,6 +1,6 @@
 // Tier: quick
 import { describe } from "node:test";
-import { collector, pbft } from "../../../src/core/pbft/index.ts";
+import { collector, pbft } from "../../../src/core/pipelined-pbft/index.ts";
 import { conformance } from "../../../testing/conformance/index.ts";
 import { isLong, isQuick } from "../../support/scope.ts";
 
