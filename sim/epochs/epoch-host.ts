@@ -38,6 +38,7 @@ import {
 import { createGuard } from "../../src/io/files/index.ts";
 import { SimBlobStore } from "../kernel/blob-store.ts";
 import { describeError } from "../kernel/checks.ts";
+import { nonceOf } from "../kernel/crypto.ts";
 import { SimDisk } from "../kernel/disk.ts";
 import type { HttpServer } from "../kernel/http.ts";
 import { failOnSkip } from "../kernel/no-skips.ts";
@@ -302,6 +303,7 @@ export class EpochHost implements EpochNode {
       hostSigner: world.signer(`${this.name} node`),
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
       seed: world.random.next(),
+      nonce: nonceOf(`${this.id} ${this.incarnation}`),
     });
     this.#writerLoop = new HostLoop({
       host: this.writer,

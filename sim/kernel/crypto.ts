@@ -77,3 +77,8 @@ export function createSignatures(isReal: boolean): Signatures {
     compromise: (host) => void compromised.add(host),
   };
 }
+
+/** The nonce of a simulated process, which `name` must identify within its world. */
+export function nonceOf(name: string): Uint8Array {
+  return hash("sha256", name, "buffer").subarray(0, 16);
+}

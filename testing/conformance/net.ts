@@ -1,6 +1,7 @@
 import {
   createSignatures,
   Lines,
+  nonceOf,
   Scheduler,
   SimBlobStore,
   SimDisk,
@@ -139,6 +140,7 @@ export class ConformanceWriter extends ConformanceHost {
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
       recovery,
       seed: random.next(),
+      nonce: nonceOf(`${this.author} ${incarnation}`),
     });
     this.#loop = new HostLoop({
       host: this.#host,

@@ -84,6 +84,8 @@ export interface ParticipantParts {
   readonly hasLeft: boolean;
   /** Seeds the choice of peers for requests. Safety does not depend on it. */
   readonly seed: number;
+  /** 16 random bytes that no earlier process of this writer has had. Safety after a lost disk may depend on them. */
+  readonly nonce?: Uint8Array;
   /**
    * Whether the time of a batch must be attested by honest writers after its messages existed. All writers of an epoch
    * must agree on this. An algorithm whose votes always do that ignores it.

@@ -10,7 +10,7 @@
 
 export { genesisBatch, makeBatch, nextBatch, readBatch, requestSigner } from "./batch.ts";
 export { readCertificate } from "./certificate.ts";
-export { votingForVerifiers, votingGenesisSettings } from "./configure.ts";
+export { createVotingAlgorithm, votingForVerifiers, votingGenesisSettings } from "./configure.ts";
 export { votingForJudges } from "./judge-only.ts";
 export {
   decodePbftMessage,

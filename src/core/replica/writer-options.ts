@@ -31,6 +31,8 @@ export interface WriterOptions {
   readonly leaseEveryMs?: number;
   /** Seeds the choice of peers for requests. Safety does not depend on it. */
   readonly seed: number;
+  /** 16 bytes, drawn at random for this start of the writer. */
+  readonly nonce: Uint8Array;
 }
 
 /** Creates a writer's participant of the consensus algorithm, from what the host recovered. */
@@ -51,6 +53,7 @@ export function createConsensus(options: WriterOptions, spreading: FrameRelay): 
     maySign,
     hasLeft: guard.joined !== undefined,
     seed,
+    nonce: options.nonce,
     attestsTime: hasRule("attestedTime", recovery.state),
     logsCertificates: hasRule("loggedCertificates", recovery.state),
     onItsWayMs: (from) => spreading.inTransitMs(from),

@@ -30,6 +30,7 @@ async function gateOf(role: "writer" | "follower", { isStalled = false } = {}) {
           hostSigner: world.signer("h0 node"),
           pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
           seed: 1,
+          nonce: new Uint8Array(16),
         });
   const inputs: unknown[] = [];
   const gate: CommitGate = new CommitGate({

@@ -30,6 +30,7 @@ class SlowHost {
       maySign: true,
     },
     seed: 1,
+    nonce: new Uint8Array(16),
   });
   #nowMs = network.startMs;
   #isPaused = false;

@@ -83,6 +83,7 @@ class Driven {
         maySign: true,
       },
       seed: 1,
+      nonce: new Uint8Array(16),
     });
     for (const peer of [0, 1, 2, 3].filter((other) => other !== author)) {
       this.#take(this.#host.step({ type: "peer-up", peer: Author(peer), session: 1 }, 1000));

@@ -51,6 +51,7 @@ describe("the links of a writer", () => {
         maySign: true,
       },
       seed: 1,
+      nonce: new Uint8Array(16),
     });
   });
 
@@ -226,6 +227,7 @@ test("commits in the log that are not in the state are executed before new ones"
         maySign: true,
       },
       seed: 1,
+      nonce: new Uint8Array(16),
     });
   const submit = { type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from("m")]) } as const;
   const first = hostOf([]).step(submit, 1000).records;

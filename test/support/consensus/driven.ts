@@ -63,6 +63,7 @@ export class Driven {
       recovery: { ...emptyRecovery, ...recovery },
       spreading: { mode },
       seed: 1,
+      nonce: new Uint8Array(16),
     });
   }
 

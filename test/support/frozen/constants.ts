@@ -17,7 +17,8 @@ export const constantsFileOf = (release: string): string =>
   fileURLToPath(new URL(`../../../../test/frozen/constants-${release}.json`, import.meta.url));
 
 /** Of the algorithms, execution calls only what {@link resizedCommittees} covers. Other packages have their own tests. */
-const outsideExecution = /^(broadcast|consensus|dag|pbft)\/|\/genesis\/|node_modules\//;
+const outsideExecution =
+  /^(broadcast|consensus|dag|pbft|pipelined-pbft)\/|\/genesis\/|node_modules\//;
 
 /** Lists the data in a value, with their paths. Functions and instances of other classes have none. */
 function dataIn(value: unknown, path: string): [string, number | string][] {

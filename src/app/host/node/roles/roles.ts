@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import {
   type Author,
   defined,
@@ -139,6 +140,7 @@ function writerMachine(
     leaseEveryMs: config.consensus.lease_every_s * 1000,
     spreading: { mode: config.consensus.broadcast },
     seed: Math.floor(Math.random() * 2 ** 32),
+    nonce: randomBytes(16),
   });
 }
 

@@ -1,0 +1,212 @@
+import { Author, type Digest } from "../base/index.ts";
+import type { OnItsWay, Pacing } from "../consensus/index.ts";
+import { Availability } from "./availability.ts";
+import { BackPressure } from "./back-pressure.ts";
+import type { SignContext, VerifyContext } from "./config.ts";
+import { Fetcher, type Wanted } from "./fetcher.ts";
+import type { Header, Part } from "./header.ts";
+import type { Fetch, Status } from "./messages.ts";
+import type { Outbox } from "./outbox.ts";
+import { OwnRequests } from "./own-requests.ts";
+import type { Peer, Peers } from "./peers.ts";
+import { readRequestRecord } from "./records.ts";
+import {
+  isLarge,
+  isRequestSigned,
+  type Request,
+  type RequestName,
+  readRequest,
+} from "./request.ts";
+import { RequestTable } from "./request-table.ts";
+import { baseTimeoutMs } from "./round-timer.ts";
+
+interface DisseminationDeps extends SignContext, VerifyContext {
+  readonly outbox: Outbox;
+  readonly peers: Peers;
+  readonly pacing: Pacing;
+  readonly nonce: Uint8Array;
+  readonly onItsWayMs: OnItsWay;
+  /** Called when this host has a further request, which its next status names. */
+  readonly onChange: () => void;
+}
+
+/** A header whose requests this host needs now, and the writers that should have them. */
+export interface Needed {
+  readonly header: Header;
+  readonly sources: readonly Author[];
+}
+
+/** Time after which a response to a fetch has been read from the disk and queued on its link, milliseconds. */
+const servingMs = 1000;
+
+/**
+ * Brings requests to all writers. An author broadcasts each request once, and a writer that lacks one fetches it. A
+ * leader names a large request only once a quorum has it, so an author cannot make a round wait for its own transfer.
+ */
+export class Dissemination {
+  readonly table: RequestTable;
+  readonly own: OwnRequests;
+  readonly backPressure: BackPressure;
+  readonly #deps: DisseminationDeps;
+  readonly #availability = new Availability();
+  readonly #fetcher: Fetcher;
+
+  constructor(last: Header, deps: DisseminationDeps) {
+    const { config, pacing, nonce } = deps;
+    this.#deps = deps;
+    this.table = new RequestTable(last, (request, sender) => this.#verify(request, sender));
+    this.own = new OwnRequests(deps, nonce, baseTimeoutMs(pacing));
+    this.backPressure = new BackPressure(config.keys.length);
+    this.#fetcher = new Fetcher(config.f, pacing.leaderTimeoutMs);
+  }
+
+  #verify(request: Request, sender: Author): boolean {
+    if (sender === this.#deps.self || isRequestSigned(request, this.#deps)) return true;
+    this.#deps.outbox.fault(sender, { code: "BAD_SIGNATURE", detail: `request ${request.number}` });
+    return false;
+  }
+
+  /** Whether a request is small, or a quorum says that it has it. */
+  #isAvailable(request: Request): boolean {
+    if (!isLarge(request)) return true;
+    return this.#availability.holdersOf(request).length + 1 >= this.#deps.config.quorum;
+  }
+
+  /** The requests that a leader would name if execution did not lag. */
+  get available(): readonly Request[] {
+    return this.table.waiting.filter((request) => this.#isAvailable(request));
+  }
+
+  /** Whether back-pressure lets a writer's next request be ordered now. */
+  isReady({ author }: Pick<Part, "author">): boolean {
+    return this.#deps.outbox.isDue(this.backPressure.readyMs(author));
+  }
+
+  /** Signs and broadcasts this host's requests that are due. See {@link OwnRequests.create}. */
+  sendOwn(position: Parameters<OwnRequests["create"]>[0], evenIfEmpty: boolean): void {
+    const { outbox, onChange } = this.#deps;
+    for (;;) {
+      this.own.measure((request) => this.#isAvailable(request), outbox.nowMs);
+      const request = this.own.create(position, evenIfEmpty, outbox.nowMs);
+      if (request === undefined) return;
+      this.table.addTrusted(request);
+      outbox.broadcast({ type: "request", wire: request.wire });
+      onChange();
+    }
+  }
+
+  // ── messages ──
+
+  onLinkChanged(peer: Author): void {
+    this.#availability.clear(peer);
+    this.#fetcher.close(peer, { isUseful: false }, this.#deps.outbox.nowMs);
+  }
+
+  onRequest(peer: Author, wire: Uint8Array): void {
+    const { config, outbox } = this.#deps;
+    const request = readRequest(wire, config);
+    if (!request.ok) return outbox.fault(peer, request.error);
+    if (request.value.author !== peer)
+      return outbox.fault(peer, {
+        code: "WRONG_REQUEST",
+        detail: "a writer broadcasts only its own",
+      });
+    this.onStored(peer, request.value);
+    if (this.table.addBroadcast(request.value)) this.#announce(request.value);
+  }
+
+  #announce(request: Request): void {
+    const { author, number, digest } = request;
+    if (isLarge(request)) this.#deps.outbox.broadcast({ type: "stored", author, number, digest });
+    this.#deps.onChange();
+  }
+
+  onStored(peer: Author, name: RequestName): void {
+    if (name.number >= this.table.nextNumber(name.author)) this.#availability.add(peer, name);
+  }
+
+  onRecords(peer: Author, records: readonly Uint8Array[]): void {
+    const { config, outbox } = this.#deps;
+    const asked = new Set<Digest>(this.#fetcher.openAt(peer)?.digests);
+    let isUseful = false;
+    for (const bytes of records.slice(0, asked.size)) {
+      const record = readRequestRecord(bytes, config);
+      if (!record.ok) outbox.fault(peer, record.error);
+      const request = record.ok ? record.value.request : undefined;
+      if (request === undefined || !asked.has(request.digest)) break;
+      if (!this.table.addFetched(request, peer)) continue;
+      this.#announce(request);
+      isUseful = true;
+    }
+    this.#fetcher.close(peer, { isUseful }, outbox.nowMs);
+  }
+
+  onStatus(peer: Peer, { stored, fetch, served, decided }: Status): void {
+    const { outbox } = this.#deps;
+    const { author } = peer;
+    for (const name of stored) this.onStored(author, name);
+    // Links keep frames in order, so the response would have arrived before this status.
+    if (served === this.#fetcher.openAt(author)?.id)
+      this.#fetcher.close(author, { isUseful: false }, outbox.nowMs);
+    if (fetch === null || fetch.id <= (peer.served?.id ?? 0)) return;
+    peer.served = { id: fetch.id, atMs: outbox.nowMs };
+    const names = [...new Set(fetch.digests)].map((digest) => ({ place: decided + 1, digest }));
+    outbox.emit({ type: "serve-records", peer: author, names });
+  }
+
+  /** This module's part of a status. */
+  statusFor(author: Author): Pick<Status, "stored" | "fetch" | "served"> {
+    const { peers, outbox } = this.#deps;
+    const served = peers.get(author)?.served;
+    const fetch: Fetch | undefined = this.#fetcher.openAt(author);
+    const isSent = served !== undefined && outbox.nowMs >= served.atMs + servingMs;
+    return { stored: this.table.waiting, fetch: fetch ?? null, served: isSent ? served.id : 0 };
+  }
+
+  // ── missing requests ──
+
+  /** Opens the fetches that are due. Returns the peers that need a status for that. */
+  fetch(needed: Needed | undefined, timeoutMs: number): readonly Author[] {
+    const { config, outbox } = this.#deps;
+    const wanted = [
+      ...(needed === undefined ? [] : this.#wantedFor(needed)),
+      ...config.keys.flatMap((_, author) => this.#offered(Author(author), timeoutMs / 4)),
+    ];
+    const peers = this.#fetcher.poll(wanted, timeoutMs / 2, outbox.nowMs);
+    outbox.wakeAt(this.#fetcher.wakeAtMs);
+    return peers;
+  }
+
+  #wantedFor({ header, sources }: Needed): readonly Wanted[] {
+    const { peers, pacing, onItsWayMs } = this.#deps;
+    return this.table.missing(header).map(({ author, digest }) => {
+      const number = this.table.nextNumber(author);
+      const holders = this.#availability.holdersOf({ author, number, digest });
+      const linked = [...new Set([...sources, ...holders])].filter((one) => peers.get(one));
+      // Peers report a large request at once, and its copy for this host may be on the way.
+      const delayMs = holders.length > 0 ? pacing.leaderTimeoutMs / 2 : 0;
+      return { digest, sources: linked, delayMs: delayMs + onItsWayMs(author) };
+    });
+  }
+
+  /** The versions of a writer's next request that peers report. Once this host has one, only the author's counts. */
+  #offered(author: Author, delayMs: number): readonly Wanted[] {
+    const next = this.table.nextOf(author);
+    const holders = this.#availability.holders({ author, number: this.table.nextNumber(author) });
+    return [...holders].flatMap(([digest, peers]) => {
+      const fromAuthor = peers.filter((peer) => peer === author);
+      // The author comes last: if its broadcast has not arrived, its uplink may be the cause.
+      const others = peers.filter((peer) => peer !== author);
+      const sources = next === undefined ? [...others, ...fromAuthor] : fromAuthor;
+      if (digest === next?.digest || sources.length === 0) return [];
+      return { digest, sources, delayMs: delayMs + this.#deps.onItsWayMs(author) };
+    });
+  }
+
+  /** Moves on to the next height. Returns the tickets of this host's submissions in each request. */
+  onDecided(header: Header, requests: readonly Request[]): ReadonlyMap<Request, readonly number[]> {
+    this.table.advance(header);
+    for (const request of requests) this.backPressure.onOrdered(request, this.#deps.outbox.nowMs);
+    return new Map(requests.map((request) => [request, this.own.onOrdered(request)]));
+  }
+}

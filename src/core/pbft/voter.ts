@@ -1,0 +1,260 @@
+import type { Author } from "../base/index.ts";
+import type { Pacing } from "../consensus/index.ts";
+import {
+  type Action,
+  applyAction,
+  changeRound,
+  commit,
+  decide,
+  initialState,
+  justify,
+  prepare,
+  propose,
+  type Received,
+  type RoundState,
+  roundEnteredBy,
+  validProposal,
+} from "./agreement.ts";
+import type { SignContext, VerifyContext } from "./config.ts";
+import type { Dissemination, Needed } from "./dissemination.ts";
+import { type Header, leaderOf, nextHeader } from "./header.ts";
+import { messageOf, type VoteMessage } from "./messages.ts";
+import { type ClockRange, clockRange, isTimely, proposedTime } from "./order-time.ts";
+import type { Outbox } from "./outbox.ts";
+import type { Peers } from "./peers.ts";
+import type { Certified, Proposal } from "./proposal.ts";
+import { actionRecord, decidedRecord, requestRecord } from "./records.ts";
+import type { Request } from "./request.ts";
+import { RoundTimer } from "./round-timer.ts";
+import { guardBefore, guardOf, type QuorumCertificate } from "./vote.ts";
+import type { VoteTable } from "./vote-table.ts";
+
+interface VoterDeps extends SignContext, VerifyContext {
+  readonly outbox: Outbox;
+  readonly peers: Peers;
+  readonly votes: VoteTable;
+  readonly requests: Dissemination;
+  readonly pacing: Pacing;
+  /** The guard's position at the start. */
+  readonly guard: number;
+  readonly isConvicted: (author: Author) => boolean;
+  /** Called after each action. */
+  readonly onChange: () => void;
+}
+
+export const signersOf = (certificate: QuorumCertificate | null): readonly Author[] =>
+  certificate?.signatures.map(({ author }) => author) ?? [];
+
+/**
+ * Decides when this writer applies the rules of `agreement.ts`: it adds the timeouts, and the conditions on time and on
+ * requests. Every action is logged before its message is sent.
+ */
+export class Voter {
+  readonly #deps: VoterDeps;
+  readonly #timer: RoundTimer;
+  #state: RoundState;
+  #guard: number;
+  #decidedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(state: RoundState, deps: VoterDeps) {
+    this.#deps = deps;
+    this.#state = state;
+    this.#guard = deps.guard;
+    this.#timer = new RoundTimer(deps.config.f, deps.pacing);
+    for (const message of this.newest) deps.votes.add(message);
+    this.pin(state.prepare?.proposal.header);
+  }
+
+  get state(): RoundState {
+    return this.#state;
+  }
+
+  get leader(): Author {
+    return leaderOf(this.#state.last, this.#state.round);
+  }
+
+  get timeoutMs(): number {
+    return this.#timer.timeoutMs(this.#state.round);
+  }
+
+  /** This writer's newest message of each kind. They replace all that it sent before at this height. */
+  get newest(): readonly VoteMessage[] {
+    const { roundChange, prepare: prepared, commit: committed } = this.#state;
+    return [roundChange, prepared, committed].flatMap((action) =>
+      action ? messageOf(action) : [],
+    );
+  }
+
+  /** The header that the received COMMITs decide. */
+  get decision(): Certified | undefined {
+    return decide(this.#state, this.#received, this.#deps);
+  }
+
+  get #received(): Received {
+    return this.#deps.votes.at(this.#state.last.index + 1);
+  }
+
+  /** Keeps the requests of this header, besides those of the prepared one. */
+  pin(header: Header | undefined): void {
+    this.#deps.requests.table.pin(header, this.#state.commit?.prepared.header);
+  }
+
+  /** Takes every action that is due. Returns the header whose requests it waits for, if any. */
+  advance(): Needed | undefined {
+    this.#changeRound();
+    const isLeader = this.leader === this.#deps.self;
+    const needed = this.#state.prepare ? undefined : isLeader ? this.#propose() : this.#prepare();
+    this.#take(commit(this.#state, this.#received, this.#deps));
+    this.#startTimer();
+    return needed;
+  }
+
+  // ── rounds ──
+
+  /** Follows f+1 writers to a later round, or leaves this one when its time is over. */
+  #changeRound(): void {
+    const { config, outbox } = this.#deps;
+    const { round } = this.#state;
+    const isOver = outbox.nowMs >= this.#endMs;
+    const next = Math.max(roundEnteredBy(config.f + 1, this.#received), isOver ? round + 1 : 0);
+    if (next <= round) return;
+    this.#timer.onFailed(this.leader);
+    this.#take(changeRound(this.#state, next, this.#deps));
+  }
+
+  get #endMs(): number {
+    const { self, peers, isConvicted } = this.#deps;
+    const { leader } = this;
+    const isPresent = peers.get(leader)?.isRecovering === false && !isConvicted(leader);
+    return this.#timer.endMs(this.#state.round, { isAbsent: leader !== self && !isPresent });
+  }
+
+  /** A later round begins once a quorum has entered it, so rounds stand still during an outage. */
+  #startTimer(): void {
+    const { config, self, outbox } = this.#deps;
+    const { round, prepare: prepared } = this.#state;
+    // An own request starts no timer: it may still be on this host's uplink. Its recipients start theirs.
+    const hasBegun =
+      round === 0
+        ? this.#orderable.some(({ author }) => author !== self)
+        : roundEnteredBy(config.quorum, this.#received) >= round;
+    if (hasBegun || prepared !== undefined) this.#timer.start(outbox.nowMs);
+    outbox.wakeAt(this.#endMs);
+  }
+
+  // ── proposals ──
+
+  get #orderable(): readonly Request[] {
+    const { requests } = this.#deps;
+    return requests.available.filter((request) => requests.isReady(request));
+  }
+
+  get #clocks(): ClockRange {
+    const { config, outbox, peers } = this.#deps;
+    const offsetsMs = peers.ready.map(({ offsetMs }) => offsetMs);
+    return clockRange(outbox.wallMs, offsetsMs, config.f);
+  }
+
+  #propose(): Needed | undefined {
+    const justification = justify(this.#state, this.#received, this.#deps);
+    const header = justification && (justification.prepared?.header ?? this.#newHeader());
+    if (justification === undefined || header === undefined) return undefined;
+    const requests = this.#requestsOf(header);
+    if (requests === undefined)
+      return { header, sources: signersOf(justification.prepared?.certificate ?? null) };
+    this.#logRequests(requests);
+    this.#take(propose(this.#state, header, justification, this.#deps));
+    return undefined;
+  }
+
+  #newHeader(): Header | undefined {
+    const { config, outbox, pacing } = this.#deps;
+    const { last, round } = this.#state;
+    // The first place in a batch passes from writer to writer.
+    const turnOf = ({ author }: Request): number => (author + last.index) % config.keys.length;
+    const parts = this.#orderable
+      .toSorted((a, b) => turnOf(a) - turnOf(b))
+      .map(({ author, digest }) => ({ author, digest }));
+    if (parts.length === 0 && round === 0) return undefined;
+    if (!outbox.isDue(this.#decidedMs + pacing.minRoundMs)) return undefined;
+    const tsMs = proposedTime(outbox.wallMs, last.tsMs, this.#clocks);
+    return nextHeader(last, { round, tsMs, parts }, config);
+  }
+
+  #prepare(): Needed | undefined {
+    const proposal = validProposal(this.#state, this.#received, this.#deps);
+    if (proposal === undefined) return undefined;
+    const { header, vote, certificate } = proposal;
+    const requests = this.#requestsOf(header);
+    if (requests === undefined)
+      return { header, sources: [vote.author, ...signersOf(certificate)] };
+    if (!this.#isAcceptable(proposal)) return undefined;
+    this.#logRequests(requests);
+    this.#take(prepare(this.#state, proposal, this.#deps));
+    return undefined;
+  }
+
+  #requestsOf(header: Header): readonly Request[] | undefined {
+    this.pin(header);
+    return this.#deps.requests.table.requestsOf(header);
+  }
+
+  /** This host's own conditions. They never apply to a prepared header, for which a quorum has checked them. */
+  #isAcceptable({ header, certificate }: Proposal): boolean {
+    if (certificate !== null) return true;
+    const { last, round } = this.#state;
+    return (
+      isTimely(header.tsMs, this.#clocks, { lastMs: last.tsMs, timeoutMs: this.timeoutMs }) &&
+      (round > 0 || header.parts.every((part) => this.#deps.requests.isReady(part)))
+    );
+  }
+
+  // ── the write-ahead log ──
+
+  #take(action: Action | undefined): void {
+    if (action === undefined) return;
+    const { outbox, votes, onChange } = this.#deps;
+    this.#state = applyAction(this.#state, action);
+    outbox.log(actionRecord(action));
+    this.#moveGuard(guardOf(action.vote));
+    const message = messageOf(action);
+    votes.add(message);
+    outbox.broadcast(message);
+    onChange();
+  }
+
+  #moveGuard(place: number): void {
+    this.#guard = Math.max(this.#guard, place);
+    this.#deps.outbox.guard(this.#guard);
+  }
+
+  /** Tells the host that the log accounts for every vote again. */
+  onRecovered(): void {
+    this.#moveGuard(guardBefore(this.#state.last.index + 1));
+  }
+
+  /**
+   * Logs the requests of a header, unless an earlier vote has done so. A faulty writer can reveal that a header is
+   * prepared long after the honest ones have left its round, and then their logs must have its requests.
+   */
+  #logRequests(requests: readonly Request[]): void {
+    const { last, prepare: prepared, commit: committed } = this.#state;
+    const headers = [prepared?.proposal.header, committed?.prepared.header];
+    const logged = new Set(
+      headers.flatMap((header) => header?.parts ?? []).map(({ digest }) => digest),
+    );
+    for (const request of requests)
+      if (!logged.has(request.digest))
+        this.#deps.outbox.log(requestRecord(request, last.index + 1));
+  }
+
+  /** Logs a batch, and moves on to the next height. */
+  onDecided(decided: Certified, requests: readonly Request[]): void {
+    const { outbox } = this.#deps;
+    this.#logRequests(requests);
+    outbox.log(decidedRecord(decided));
+    this.#timer.onDecided(decided.header.proposer, outbox.nowMs);
+    this.#state = initialState(decided.header);
+    this.#decidedMs = outbox.nowMs;
+  }
+}

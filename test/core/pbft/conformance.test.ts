@@ -1,0 +1,13 @@
+// Tier: ci
+import { describe } from "node:test";
+import { sequentialPbft as algorithm } from "../../../src/core/pbft/index.ts";
+import { conformance } from "../../../testing/conformance/index.ts";
+
+for (const [n, f] of [
+  [4, 1],
+  [7, 2],
+  [3, 0],
+] as const)
+  describe(`${n} writers`, () => {
+    conformance({ algorithm, parameters: {}, faults: { n, f, c: 0, k: 0 } }, { isCrashSafe: true });
+  });
