@@ -22,21 +22,15 @@ export class Availability {
     for (const byPeer of this.#reports.values()) byPeer.delete(peer);
   }
 
-  /** The peers that have a request of this author and number, by its digest. */
-  holders({ author, number }: Omit<RequestName, "digest">): ReadonlyMap<Digest, readonly Author[]> {
-    const holders = new Map<Digest, Author[]>();
-    for (const [peer, names] of this.#reports.get(author) ?? []) {
-      const digest = names.find((name) => name.number === number)?.digest;
-      if (digest === undefined) continue;
-      const peers = holders.get(digest) ?? [];
-      peers.push(peer);
-      holders.set(digest, peers);
-    }
-    return holders;
+  /** The digest of the request with this author and number that a peer has. */
+  reportOf(peer: Author, { author, number }: Omit<RequestName, "digest">): Digest | undefined {
+    const names = this.#reports.get(author)?.get(peer);
+    return names?.find((name) => name.number === number)?.digest;
   }
 
   /** The peers that have exactly this request. */
   holdersOf(name: RequestName): readonly Author[] {
-    return this.holders(name).get(name.digest) ?? [];
+    const peers = [...(this.#reports.get(name.author)?.keys() ?? [])];
+    return peers.filter((peer) => this.reportOf(peer, name) === name.digest);
   }
 }

@@ -1,4 +1,4 @@
-import { Author, type Digest } from "../base/index.ts";
+import type { Author, Digest } from "../base/index.ts";
 import type { OnItsWay, Pacing } from "../consensus/index.ts";
 import { Availability } from "./availability.ts";
 import { BackPressure } from "./back-pressure.ts";
@@ -118,7 +118,7 @@ export class Dissemination {
   #announce(request: Request): void {
     const { author, number, digest } = request;
     if (isLarge(request)) this.#deps.outbox.broadcast({ type: "stored", author, number, digest });
-    this.#deps.onChange();
+    if (number === this.table.nextNumber(author)) this.#deps.onChange();
   }
 
   onStored(peer: Author, name: RequestName): void {
@@ -170,9 +170,10 @@ export class Dissemination {
     const { config, outbox } = this.#deps;
     const wanted = [
       ...(needed === undefined ? [] : this.#wantedFor(needed)),
-      ...config.keys.flatMap((_, author) => this.#offered(Author(author), timeoutMs / 4)),
+      ...this.#deps.peers.ready.flatMap((peer) => this.#offered(peer)),
     ];
-    const peers = this.#fetcher.poll(wanted, timeoutMs / 2, outbox.nowMs);
+    // Whatever f sources do, an honest one is asked within the first half of the round.
+    const peers = this.#fetcher.poll(wanted, timeoutMs / (2 * (config.f + 1)), outbox.nowMs);
     outbox.wakeAt(this.#fetcher.wakeAtMs);
     return peers;
   }
@@ -189,18 +190,26 @@ export class Dissemination {
     });
   }
 
-  /** The versions of a writer's next request that peers report. Once this host has one, only the author's counts. */
-  #offered(author: Author, delayMs: number): readonly Wanted[] {
-    const next = this.table.nextOf(author);
-    const holders = this.#availability.holders({ author, number: this.table.nextNumber(author) });
-    return [...holders].flatMap(([digest, peers]) => {
-      const fromAuthor = peers.filter((peer) => peer === author);
-      // The author comes last: if its broadcast has not arrived, its uplink may be the cause.
-      const others = peers.filter((peer) => peer !== author);
-      const sources = next === undefined ? [...others, ...fromAuthor] : fromAuthor;
-      if (digest === next?.digest || sources.length === 0) return [];
-      return { digest, sources, delayMs: delayMs + this.#deps.onItsWayMs(author) };
-    });
+  /**
+   * A peer's own next request, if this host lacks it or has another version. Only that peer is asked, so a false report
+   * keeps no other peer busy.
+   */
+  #offered({ author }: Peer): readonly Wanted[] {
+    const { pacing, onItsWayMs } = this.#deps;
+    const digest = this.#offeredBy(author);
+    if (digest === undefined || digest === this.table.nextOf(author)?.digest) return [];
+    return [
+      { digest, sources: [author], delayMs: pacing.leaderTimeoutMs / 2 + onItsWayMs(author) },
+    ];
+  }
+
+  #offeredBy(author: Author): Digest | undefined {
+    return this.#availability.reportOf(author, { author, number: this.table.nextNumber(author) });
+  }
+
+  /** Whether a request is from a linked peer that still offers it. Then every honest writer can get it. */
+  isOffered({ author, digest }: Request): boolean {
+    return this.#offeredBy(author) === digest;
   }
 
   /** Moves on to the next height. Returns the tickets of this host's submissions in each request. */

@@ -29,7 +29,7 @@ export class Fetcher {
   readonly #open = new Map<Author, Fetch>();
   /** Bound: one per peer. */
   readonly #pausedUntilMs = new Map<Author, number>();
-  /** Bound: the wanted requests of the last {@link poll}: those of one header, and one per pair of writers. */
+  /** Bound: the wanted requests of the last {@link poll}: those of one header, and one per peer. */
   #attempts = new Map<Digest, Attempts>();
   #lastId = 0;
   /** When to call {@link poll} again. */

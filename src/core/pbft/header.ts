@@ -116,12 +116,10 @@ export function nextHeader(
 
 /** Whether a header may follow `last`, by the checks that need neither a clock nor its requests. */
 export function isValidSuccessor(header: Header, last: Header, config: PbftConfig): boolean {
-  const { parts, round, tsMs } = header;
+  const { parts, tsMs } = header;
   const authors = new Set(parts.map(({ author }) => author));
   return (
     tsMs >= last.tsMs &&
-    // Only a later round may be empty: a restart may have lost the request for which it began.
-    (parts.length > 0 || round > 0) &&
     authors.size === parts.length &&
     parts.every(({ author }) => author < config.keys.length) &&
     nextHeader(last, header, config).digest === header.digest

@@ -21,6 +21,8 @@ export {
 } from "./agreement.ts";
 export { configOf, type PbftConfig, type SignContext, type VerifyContext } from "./config.ts";
 export { genesisHeader, type Header, leaderOf, nextHeader } from "./header.ts";
+export { decodeMessage, encodeMessage } from "./messages.ts";
+export { conflictOf } from "./misbehaviour.ts";
 export type { Certified, Proposal, ProvenRoundChange } from "./proposal.ts";
 export { sequentialPbft } from "./protocol.ts";
 export { actionRecord, type PbftRecord } from "./records.ts";

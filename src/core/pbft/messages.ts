@@ -42,6 +42,8 @@ export interface Status {
   /** Index of the sender's last batch. */
   readonly decided: number;
   readonly isRecovering: boolean;
+  /** The sender's timer for round 0 is running, and it has accepted no proposal. */
+  readonly isWaiting: boolean;
   readonly clockMs: number;
   /** The next request of each writer, as far as the sender has them. */
   readonly stored: readonly RequestName[];
@@ -119,6 +121,7 @@ function statusValue(status: Status): Value {
     epoch,
     decided,
     isRecovering ? 1 : 0,
+    status.isWaiting ? 1 : 0,
     clockMs,
     stored.map(nameValue),
     fetch && [fetch.id, fetch.digests.map(fromHex)],
@@ -129,14 +132,15 @@ function statusValue(status: Status): Value {
 }
 
 const statusShape: Shape<Status> = (value, what) => {
-  const [group, epoch, decided, isRecovering, clockMs, ...rest] = fields(10)(value, what);
-  const [stored, fetch, served, echo, proposed] = rest;
+  const [group, epoch, decided, isRecovering, isWaiting, ...rest] = fields(11)(value, what);
+  const [clockMs, stored, fetch, served, echo, proposed] = rest;
   return {
     type: "status",
     group: digest(group, `${what}.group`),
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     decided: heightShape(decided, `${what}.decided`),
     isRecovering: natural(1)(isRecovering, `${what}.isRecovering`) === 1,
+    isWaiting: natural(1)(isWaiting, `${what}.isWaiting`) === 1,
     clockMs: timeShape(clockMs, `${what}.clockMs`),
     stored: perWriter(nameShape)(stored, `${what}.stored`),
     fetch: optional(fetchShape)(fetch, `${what}.fetch`),

@@ -15,7 +15,10 @@ interface Pending {
 const window = 2;
 const targetBytesMin = 2 * smallRequestBytesMax;
 
-/** Turns this host's submissions into requests, so that each is ordered once, and in the order of submission. */
+/**
+ * Turns this process's submissions into requests, so that each is ordered once, and in the order of submission. One that
+ * was pending at a crash is ordered at most once, possibly after those of the next process.
+ */
 export class OwnRequests {
   readonly #context: SignContext;
   readonly #nonce: Uint8Array;

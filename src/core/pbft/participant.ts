@@ -433,6 +433,7 @@ export class PbftParticipant implements Consensus {
       epoch,
       decided: this.#decided,
       isRecovering: this.#recovery.isActive,
+      isWaiting: this.#voter.isWaiting,
       clockMs: Math.max(0, Math.floor(this.#outbox.wallMs)),
       ...this.#requests.statusFor(author),
       echo: this.#peers.newestVoteOf(author) ?? null,

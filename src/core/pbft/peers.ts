@@ -7,6 +7,8 @@ export interface Peer {
   readonly author: Author;
   decided: number;
   isRecovering: boolean;
+  /** The height at which it waits for a first proposal, if any. */
+  waitsAt: number | undefined;
   /** How far its clock was ahead of this host's in its last status, milliseconds. */
   offsetMs: number;
   /** Its last fetch that this host has responded to. */
@@ -45,9 +47,11 @@ export class Peers {
     this.#linked.delete(author);
   }
 
-  onStatus(author: Author, { decided, isRecovering, clockMs }: Status, wallMs: number): Peer {
+  onStatus(author: Author, status: Status, wallMs: number): Peer {
+    const { decided, isRecovering, isWaiting, clockMs } = status;
+    const waitsAt = isWaiting ? decided + 1 : undefined;
     const served = this.get(author)?.served;
-    const peer = { author, decided, isRecovering, offsetMs: clockMs - wallMs, served };
+    const peer = { author, decided, isRecovering, waitsAt, offsetMs: clockMs - wallMs, served };
     this.#linked.set(author, peer);
     return peer;
   }

@@ -37,6 +37,10 @@ export class RoundTimer {
     return baseTimeoutMs(this.#pacing) * factor + this.#pacing.minRoundMs;
   }
 
+  get isRunning(): boolean {
+    return this.#startMs !== undefined;
+  }
+
   /** Starts the timer of the current round, unless it is running. */
   start(nowMs: number): void {
     this.#startMs ??= nowMs;

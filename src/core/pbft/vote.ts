@@ -145,11 +145,6 @@ export const certificateShape: Shape<QuorumCertificate> = (value, what) => {
   return { ...ballot, signatures: perWriter(signatureShape)(values[4], `${what}.signatures`) };
 };
 
-/** The votes in a certificate. */
-export function votesIn({ signatures, ...ballot }: QuorumCertificate): readonly SignedBallot[] {
-  return signatures.map(({ author, signature }) => ({ ...ballot, author, signature }));
-}
-
 function bytesToSign({ domain }: PbftConfig, content: Ballot | RoundEntry): Uint8Array {
   return signingBytes("vote", taggedDigest("vote", encode([domain, ...contentValues(content)])));
 }

@@ -38,7 +38,7 @@ interface VoterDeps extends SignContext, VerifyContext {
   /** The guard's position at the start. */
   readonly guard: number;
   readonly isConvicted: (author: Author) => boolean;
-  /** Called after each action. */
+  /** Called after each action, and when a timer starts. */
   readonly onChange: () => void;
 }
 
@@ -71,6 +71,11 @@ export class Voter {
 
   get leader(): Author {
     return leaderOf(this.#state.last, this.#state.round);
+  }
+
+  /** Whether this writer will leave round 0 unless its leader proposes. */
+  get isWaiting(): boolean {
+    return this.#timer.isRunning && this.#state.round === 0 && this.#state.prepare === undefined;
   }
 
   get timeoutMs(): number {
@@ -131,14 +136,17 @@ export class Voter {
 
   /** A later round begins once a quorum has entered it, so rounds stand still during an outage. */
   #startTimer(): void {
-    const { config, self, outbox } = this.#deps;
+    const { config, requests, outbox, onChange } = this.#deps;
     const { round, prepare: prepared } = this.#state;
     // An own request starts no timer: it may still be on this host's uplink. Its recipients start theirs.
     const hasBegun =
       round === 0
-        ? this.#orderable.some(({ author }) => author !== self)
+        ? this.#orderable.some((request) => requests.isOffered(request))
         : roundEnteredBy(config.quorum, this.#received) >= round;
-    if (hasBegun || prepared !== undefined) this.#timer.start(outbox.nowMs);
+    if ((hasBegun || prepared !== undefined) && !this.#timer.isRunning) {
+      this.#timer.start(outbox.nowMs);
+      onChange();
+    }
     outbox.wakeAt(this.#endMs);
   }
 
@@ -168,14 +176,16 @@ export class Voter {
   }
 
   #newHeader(): Header | undefined {
-    const { config, outbox, pacing } = this.#deps;
+    const { config, outbox, pacing, peers } = this.#deps;
     const { last, round } = this.#state;
     // The first place in a batch passes from writer to writer.
     const turnOf = ({ author }: Request): number => (author + last.index) % config.keys.length;
     const parts = this.#orderable
       .toSorted((a, b) => turnOf(a) - turnOf(b))
       .map(({ author, digest }) => ({ author, digest }));
-    if (parts.length === 0 && round === 0) return undefined;
+    // A faulty author may have shown a request only to others. Their timers must not end an honest leader's round.
+    const isAwaited = round > 0 || peers.ready.some(({ waitsAt }) => waitsAt === last.index + 1);
+    if (parts.length === 0 && !isAwaited) return undefined;
     if (!outbox.isDue(this.#decidedMs + pacing.minRoundMs)) return undefined;
     const tsMs = proposedTime(outbox.wallMs, last.tsMs, this.#clocks);
     return nextHeader(last, { round, tsMs, parts }, config);
