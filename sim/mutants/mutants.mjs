@@ -10,6 +10,7 @@ import { embargoMutants } from "./embargo-mutants.mjs";
 import { gateMutants } from "./gate-mutants.mjs";
 import { jointKeyMutants } from "./joint-key-mutants.mjs";
 import { pastFaults } from "./past-faults.mjs";
+import { pbftMutants } from "./pbft-mutants.mjs";
 import { protocolMutants } from "./protocol-mutants.mjs";
 import { registerMutants } from "./register-mutants.mjs";
 import { repositoryMutants } from "./repository-mutants.mjs";
@@ -23,6 +24,7 @@ import { walkMutants } from "./walk-mutants.mjs";
 
 export const mutants = [
   ...votingMutants,
+  ...pbftMutants,
   ...walkMutants,
   ...gateMutants,
   ...clientMutants,
