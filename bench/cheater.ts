@@ -2,13 +2,12 @@ import { join } from "node:path";
 import { homeOf, loadGenesis } from "../src/app/host/config/index.ts";
 import type { Network } from "../src/core/committee/index.ts";
 import { Ed25519Verifier, type Signer, sha256 } from "../src/core/crypto/index.ts";
-import { dagConfigOf } from "../src/core/dag/index.ts";
 import {
   decodePbftMessage,
   encodePbftMessage,
   isPbftMessage,
-  pbftConfigOf,
   voteBytes,
+  votingConfigOf,
 } from "../src/core/pipelined-pbft/index.ts";
 import { loadKeyFile } from "../src/io/files/index.ts";
 import { Links } from "../src/io/transport/links.ts";
@@ -42,13 +41,14 @@ async function bendOf(): Promise<BroadcastInterceptor> {
   const home = homeOf(args[args.indexOf("--home") + 1] ?? "");
   const network = await loadGenesis(home.genesisFile);
   const { signer } = await loadKeyFile(join(home.keysDirectory, "block.json"), "block");
-  if (network.configuration.consensus.algorithm !== "dag") return doubleVoting(network, signer);
-  return equivocating({ config: dagConfigOf(network), signer, verifier: new Ed25519Verifier() });
+  if (network.configuration.consensus.algorithm === "collector")
+    return doubleVoting(network, signer);
+  return equivocating({ network, signer, verifier: new Ed25519Verifier() });
 }
 
 /** Shows one peer its true vote and the others a vote for another batch. A peer that gets a vote alone gets both. */
 function doubleVoting(network: Network, signer: Signer): BroadcastInterceptor {
-  const config = pbftConfigOf(network);
+  const config = votingConfigOf(network);
   const twinOf = (frame: Uint8Array): Uint8Array | undefined => {
     const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
     if (message?.ok !== true || message.value.type !== "vote") return undefined;

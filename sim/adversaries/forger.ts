@@ -201,7 +201,7 @@ const coalitions = new WeakMap<WorldContext, Coalition>();
 /** It follows no scenario. It draws the parents, payloads, rounds and recipients of its blocks from all that it can sign. */
 export const forger: Adversary = {
   name: "forger",
-  description: "signs blocks with any parents and payload, together with the other forgers",
+  description: "signs any blocks or votes that suit its victim, together with the other forgers",
   corrupt: (writer, world) => {
     const coalition = coalitions.get(world) ?? new Coalition(world);
     coalitions.set(world, coalition);

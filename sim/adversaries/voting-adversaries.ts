@@ -6,11 +6,11 @@ import {
   isPbftMessage,
   makeBatch,
   type PbftMessage,
-  pbftConfigOf,
   readBatch,
   type Vote,
   viewChangeBytes,
   voteBytes,
+  votingConfigOf,
 } from "../../src/core/pipelined-pbft/index.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
 import type { WorldContext } from "../consensus/world-context.ts";
@@ -58,7 +58,7 @@ function perMessage<T extends PbftMessage["type"]>(
 
 function signVote({ world, author }: Context, body: Omit<Vote, "author" | "signature">): Vote {
   const { block } = world.signersOf(author);
-  const signature = block.sign(voteBytes(pbftConfigOf(world.network), body));
+  const signature = block.sign(voteBytes(votingConfigOf(world.network), body));
   return { ...body, author, signature };
 }
 
@@ -168,7 +168,7 @@ const hider = perMessage("hider", "leaves a view and hides what was prepared in 
   type: "view-change",
   change: (original, { world, author }) => {
     const { view } = original.change;
-    const config = pbftConfigOf(world.network);
+    const config = votingConfigOf(world.network);
     const { certificate: _, ...tip } = genesisTip(config);
     const signature = world
       .signersOf(author)
@@ -226,7 +226,7 @@ const forcer = withExtraMessages(
   "forcer",
   "keeps requesting view changes",
   ({ world, author }, count) => {
-    const config = pbftConfigOf(world.network);
+    const config = votingConfigOf(world.network);
     const { certificate: _, ...tip } = genesisTip(config);
     const signature = world
       .signersOf(author)

@@ -1,4 +1,5 @@
 // Counts the writers that have signed something. The product verifies the same signatures, so none of its verdicts is used.
+import { read } from "../../src/core/codec/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
 import type { Certificate } from "../../src/core/consensus/index.ts";
 import {
@@ -7,7 +8,8 @@ import {
   readCertificate as readDagCertificate,
   verifySignedHeader as readSignedHeader,
 } from "../../src/core/dag/index.ts";
-import { readCertificate, voteBytes } from "../../src/core/pipelined-pbft/index.ts";
+import { bytesToSign, certificateShape, configOf } from "../../src/core/pbft/index.ts";
+import { readCertificate, voteBytes, votingConfigOf } from "../../src/core/pipelined-pbft/index.ts";
 import type { WorldContext } from "./world-context.ts";
 
 type Committee = Pick<WorldContext, "network" | "signatures">;
@@ -26,6 +28,15 @@ interface Votes {
 }
 
 function readVotes(bytes: Uint8Array, network: Network): Votes | undefined {
+  const sequential = read(bytes, certificateShape, "certificate");
+  if (sequential.ok) {
+    const { height: index, digest, signatures } = sequential.value;
+    const message = bytesToSign(configOf(votingConfigOf(network)), {
+      ...sequential.value,
+      phase: "commit",
+    });
+    return { index, digest, signed: signatures.map((one) => ({ ...one, message })) };
+  }
   const decoded = readCertificate(bytes);
   if (!decoded.ok) return undefined;
   const message = voteBytes(network, { ...decoded.value, phase: "commit" });

@@ -23,7 +23,7 @@ export interface HostInfo {
 
 export interface WriterInfo extends HostInfo {
   readonly author: Author;
-  readonly machine: Pick<WriterHost, "recent"> | undefined;
+  readonly machine: Pick<WriterHost, "recent" | "vitals"> | undefined;
   /** The newest checkpoint that it can prove to be certified. */
   readonly head: { readonly due: Pick<DueRecord, "size">; readonly note: string } | undefined;
 }

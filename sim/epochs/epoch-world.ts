@@ -16,7 +16,8 @@ import {
 import { readNote, type Signer, type Verifier } from "../../src/core/crypto/index.ts";
 import { dag, dagGenesisSettings } from "../../src/core/dag/index.ts";
 import { type DueRecord, messageKinds, signChange } from "../../src/core/mirror/index.ts";
-import { collector, pbft, votingGenesisSettings } from "../../src/core/pipelined-pbft/index.ts";
+import { pbft } from "../../src/core/pbft/index.ts";
+import { collector, votingGenesisSettings } from "../../src/core/pipelined-pbft/index.ts";
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
 import { countSigners, isCosigned } from "../consensus/signers.ts";

@@ -11,10 +11,10 @@ import {
   nextHeader,
   type PbftConfig,
   type PbftRecord,
+  pbft,
   type RoundState,
   restore,
   type SignContext,
-  sequentialPbft,
   type VerifyContext,
   type Vote,
 } from "../../src/core/pbft/index.ts";
@@ -51,7 +51,7 @@ export class AgreementModel {
     const keys = Array.from({ length: n }, (_, i) => PublicKey(sha256Text(`w${i}`)));
     const group = Digest(sha256Text("group"));
     const configuration = { group, epoch: 0, keys, startMs: 0, batchesBefore: 0 };
-    const configured = sequentialPbft.configure({}, { n, f, c: 0, k: 0 });
+    const configured = pbft.configure({}, { n, f, c: 0, k: 0 });
     assert(configured.ok, "the committee tolerates f faults");
     this.#protocol = configured.value.protocolOf(configuration);
     const { genesisDigest } = this.#protocol;

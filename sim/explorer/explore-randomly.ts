@@ -10,7 +10,7 @@ import {
   conflictOf,
   decodeMessage,
   encodeMessage,
-  sequentialPbft,
+  pbft,
   type Vote,
 } from "../../src/core/pbft/index.ts";
 import { Rewriter } from "../adversaries/rewrite.ts";
@@ -38,7 +38,7 @@ const progressMs = 120_000;
 
 /**
  * Runs whole instances of the algorithm while frames are lost and delayed, links break, and writers restart or lose their
- * disks. In addition to all that, f writers run twice and alter their messages. Then those f stop, and the honest writers
+ * disks. In most seeds, f writers also run twice and alter their messages. Then those f stop, and the honest writers
  * alone must order all that they have pending.
  */
 export function exploreRandomly(seed: number, writers: number): Promise<RandomRun> {
@@ -61,6 +61,10 @@ class RandomWorld implements Surroundings {
   readonly #honest: readonly BareWriter[];
   /** Two instances of each Byzantine writer. */
   readonly #twins: readonly (readonly BareWriter[])[];
+  /** The writers that may recover at once, so that every quorum still has an honest and intact one. */
+  readonly #spare: number;
+  /** The writers that have voted during a recovery. */
+  readonly #seconders = new Set<Author>();
   readonly #links = new Map<BareWriter, Map<Author, Link>>();
   readonly #digests = new Map<number, string>();
   /** Author and height → the votes that an honest writer has sent, by their signatures. */
@@ -78,7 +82,7 @@ class RandomWorld implements Surroundings {
     const f = Math.floor((n - 1) / 3);
     const authors = random.shuffled(Array.from({ length: n }, (_, i) => Author(i)));
     const keys = authors.map((_, i) => this.signatures.signer(`w${i} block`).publicKey);
-    const configured = sequentialPbft.configure({}, { n, f, c: 0, k: 0 });
+    const configured = pbft.configure({}, { n, f, c: 0, k: 0 });
     assert(configured.ok, "the committee tolerates f faults");
     const group = Digest(sha256Text(`${seed}`));
     this.protocol = configured.value.protocolOf({
@@ -90,8 +94,12 @@ class RandomWorld implements Surroundings {
     });
     this.#random = random;
     this.#rewriter = new Rewriter(random);
-    this.#honest = authors.slice(f).map((author) => new BareWriter(`w${author}`, author, this));
-    this.#twins = authors.slice(0, f).map((author) => {
+    const byzantine = random.chance(0.7) ? f : 0;
+    this.#spare = n - f - 1 - byzantine;
+    this.#honest = authors
+      .slice(byzantine)
+      .map((author) => new BareWriter(`w${author}`, author, this));
+    this.#twins = authors.slice(0, byzantine).map((author) => {
       this.signatures.compromise(`w${author}`);
       return ["a", "b"].map((twin) => new BareWriter(`w${author}${twin}`, author, this));
     });
@@ -172,11 +180,16 @@ class RandomWorld implements Surroundings {
     if (draw < 70) return this.#submit(writer);
     if (draw < 80) return writer.fetchFrom(this.#pick(this.#honest));
     if (draw < 90) return this.#relink(writer);
-    const isSafe = this.#honest.every(({ consensus }) => consensus?.vitals.isSigning === true);
-    if (draw >= 98 && isSafe && this.#honest.length > 1 && this.#honest.includes(writer)) {
-      this.#reached.add("a lost disk");
-      writer.wipe();
-    }
+    if (draw < 98) return this.#restart(writer);
+    for (const one of this.#random.shuffled(this.#honest).slice(0, 1 + this.#random.below(2)))
+      this.#wipe(one);
+  }
+
+  #wipe(writer: BareWriter): void {
+    const recovering = this.#honest.filter(({ consensus }) => !consensus?.vitals.isSigning);
+    if (recovering.length >= this.#spare) return;
+    this.#reached.add("a lost disk");
+    writer.wipe();
     this.#restart(writer);
   }
 
@@ -273,15 +286,19 @@ class RandomWorld implements Surroundings {
   }
 
   #checkBlame({ id }: BareWriter, blamed: Author, detail: string): void {
-    if (this.#honest.some(({ author }) => author === blamed))
+    if (!this.#seconders.has(blamed) && this.#honest.some(({ author }) => author === blamed))
       this.#fail(`${id} blames the honest w${blamed}: ${detail}`);
   }
 
-  #checkVote({ id }: BareWriter, frame: Uint8Array): void {
+  #checkVote({ id, author, consensus }: BareWriter, frame: Uint8Array): void {
     const message = decodeMessage(frame);
     if (!message.ok) return this.#fail(`${id} sends an unreadable message`);
-    // With f = 0, a writer that has lost its disk may contradict itself.
-    if (!("vote" in message.value) || this.#twins.length === 0) return;
+    if (!("vote" in message.value)) return;
+    // It may contradict a vote that it has forgotten.
+    if (consensus?.vitals.isSigning === false) {
+      this.#reached.add("a seconded vote");
+      return void this.#seconders.add(author);
+    }
     const { vote } = message.value;
     if (vote.phase === "round-change" && vote.prepared) this.#reached.add("a prepared round fails");
     const key = `${id} ${vote.height}`;

@@ -141,7 +141,9 @@ class Adversary {
   #currentPrimary(): string {
     const { writers } = this.#world;
     const others = writers.filter(({ id }) => id !== this.#delayed);
-    const views = others.map(({ machine }) => machine?.vitals.own["view"] ?? 0);
-    return `w${Math.min(...views) % writers.length}`;
+    const [{ view = 0, leader = view % writers.length } = {}] = others
+      .map(({ machine }) => machine?.vitals.own ?? {})
+      .sort((a, b) => (a["view"] ?? 0) - (b["view"] ?? 0));
+    return `w${leader}`;
   }
 }

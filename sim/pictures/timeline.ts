@@ -1,5 +1,6 @@
 import { blockFromWire, leadersOf } from "../../src/core/dag/index.ts";
 import { decodePbftMessage, isPbftMessage } from "../../src/core/pipelined-pbft/index.ts";
+import { readMessage } from "../adversaries/pbft-adversaries.ts";
 import { decodeMessage } from "../consensus/messages.ts";
 import type { World } from "../consensus/world.ts";
 import type { SimEvent } from "../consensus/world-context.ts";
@@ -240,6 +241,8 @@ export class Timeline {
 
 /** Returns the type of a PBFT or collector message; for a vote, its phase. */
 function votingTypeOf(frame: Uint8Array): string | undefined {
+  const sequential = readMessage(frame);
+  if (sequential !== undefined) return sequential.type;
   const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
   if (!message?.ok) return undefined;
   return message.value.type === "vote" ? message.value.vote.phase : message.value.type;

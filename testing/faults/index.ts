@@ -9,7 +9,6 @@ import { join } from "node:path";
 import { homeOf, type LieKind, loadConfig, loadGenesis } from "../../src/app/host/config/index.ts";
 import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
 import { Ed25519Verifier, type Signer } from "../../src/core/crypto/index.ts";
-import { dagConfigOf } from "../../src/core/dag/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import {
   corruptContent,
@@ -66,7 +65,7 @@ export async function byzantinePorts(kind: LieKind, directory: string): Promise<
         openGateway: equivocatingGateway(openGateway, serveStale),
         openLinks: interceptLinks(async () =>
           equivocating({
-            config: dagConfigOf(await loadGenesis(home.genesisFile)),
+            network: await loadGenesis(home.genesisFile),
             signer: await loadKey("block"),
             verifier: new Ed25519Verifier(),
           }),

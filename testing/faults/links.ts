@@ -1,8 +1,9 @@
-import type { LinkId } from "../../src/core/base/index.ts";
-import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
+import type { Digest, LinkId } from "../../src/core/base/index.ts";
+import type { Network } from "../../src/core/committee/index.ts";
+import { type Signer, sha256, type Verifier } from "../../src/core/crypto/index.ts";
 import {
   blockSigningBytes,
-  type DagConfig,
+  dagConfigOf,
   decodeDagMessage,
   encodeDagMessage,
   encodeHeader,
@@ -10,7 +11,20 @@ import {
   verifyBlock,
   wireOf,
 } from "../../src/core/dag/index.ts";
-import { decodePbftMessage, isPbftMessage } from "../../src/core/pipelined-pbft/index.ts";
+import {
+  configOf,
+  decodeMessage,
+  encodeMessage,
+  headerOf,
+  type PbftMessage,
+  type SignedBallot,
+  signVote,
+} from "../../src/core/pbft/index.ts";
+import {
+  decodePbftMessage,
+  isPbftMessage,
+  votingConfigOf,
+} from "../../src/core/pipelined-pbft/index.ts";
 
 /** A frame, and the peers that receive it. */
 interface Multicast {
@@ -27,14 +41,18 @@ export type BroadcastInterceptor = (
 export const withholding: BroadcastInterceptor = (to, frame) =>
   isBlock(frame) || isProposal(frame) ? [{ to: to.slice(0, 1), frame }] : [{ to, frame }];
 
-/** Equivocates: one peer gets the block of each round, the others get a twin with a valid signature. */
-export function equivocating(options: {
-  readonly config: DagConfig;
+/** What an equivocating writer signs with. */
+interface Equivocator {
+  readonly network: Network;
   readonly signer: Signer;
   readonly verifier: Verifier;
-}): BroadcastInterceptor {
+}
+
+/** Equivocates: one peer gets each block, proposal or prepare vote, the others get a twin with a valid signature. */
+export function equivocating(writer: Equivocator): BroadcastInterceptor {
+  const isDag = writer.network.configuration.consensus.algorithm === "dag";
   return (to, frame) => {
-    const twin = createTwin(frame, options);
+    const twin = (isDag ? twinBlock : twinVote)(frame, writer);
     if (twin === undefined) return [{ to, frame }];
     return [
       { to: to.slice(0, 1), frame },
@@ -49,18 +67,35 @@ function isBlock(frame: Uint8Array): boolean {
 }
 
 function isProposal(frame: Uint8Array): boolean {
-  const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
-  return message?.ok === true && message.value.type === "propose";
+  const message = isPbftMessage(frame) ? decodePbftMessage(frame) : decodeMessage(frame);
+  return message.ok && ["propose", "proposal"].includes(message.value.type);
+}
+
+/** Creates a twin of the proposal or the prepare vote in a frame; `undefined` for other messages. */
+function twinVote(frame: Uint8Array, { network, signer }: Equivocator): Uint8Array | undefined {
+  const decoded = decodeMessage(frame);
+  if (!decoded.ok || !["proposal", "prepare"].includes(decoded.value.type)) return undefined;
+  const message = decoded.value as PbftMessage & { readonly type: "proposal" | "prepare" };
+  const config = configOf(votingConfigOf(network));
+  const voteFor = (digest: Digest): SignedBallot =>
+    signVote(
+      { ...message.vote, digest },
+      { config, self: message.vote.author, sign: (bytes) => signer.sign(bytes) },
+    );
+  if (message.type !== "proposal")
+    return encodeMessage({ ...message, vote: voteFor(sha256(frame)) });
+  const header = headerOf({ ...message.header, tsMs: message.header.tsMs + 1 });
+  return encodeMessage({ ...message, header, vote: voteFor(header.digest) });
 }
 
 /** Creates a twin of the block in a frame; `undefined` for other messages. */
-function createTwin(
+function twinBlock(
   frame: Uint8Array,
-  { config, signer, verifier }: Parameters<typeof equivocating>[0],
+  { network, signer, verifier }: Equivocator,
 ): Uint8Array | undefined {
   const message = decodeDagMessage(frame);
   if (!message.ok || message.value.type !== "block") return undefined;
-  const block = verifyBlock(message.value.wire, config, verifier);
+  const block = verifyBlock(message.value.wire, dagConfigOf(network), verifier);
   if (!block.ok) return undefined;
   const { header, payload } = block.value;
   const other = { ...header, tsMs: header.tsMs + 1 };

@@ -12,11 +12,11 @@ import {
   isPbftMessage,
   nextBatch,
   type PbftMessage,
-  pbftConfigOf,
   requestSigner,
   type Vote,
   viewChangeBytes,
   voteBytes,
+  votingConfigOf,
 } from "../../src/core/pipelined-pbft/index.ts";
 import type { KeyLoader } from "./keys.ts";
 import { override } from "./override.ts";
@@ -41,14 +41,14 @@ const harmless: ReadonlySet<string> = new Set(["hello", "fetch", "sync", "nudge"
  * the lower base.
  */
 class Reopener {
-  readonly #config: ReturnType<typeof pbftConfigOf>;
+  readonly #config: ReturnType<typeof votingConfigOf>;
   readonly #sign: (message: Uint8Array) => Uint8Array;
   readonly #send: Send;
   /** The newest view change of each writer. */
   readonly #viewChanges = new Map<number, ViewChangeMessage>();
 
   constructor(network: Network, signer: Signer, send: Send) {
-    this.#config = pbftConfigOf(network);
+    this.#config = votingConfigOf(network);
     this.#sign = (message) => signer.sign(message);
     this.#send = send;
   }

@@ -21,7 +21,7 @@ import { withRules } from "../lib/protocol-flag.ts";
 import { natural } from "../trees/reading.ts";
 import { runHost } from "./run-host.ts";
 import { warnIfWeak } from "./weak-committee.ts";
-import { parseCommitRule, refuseUnreachable } from "./write-genesis.ts";
+import { consensusHelp, parseCommitRule, refuseUnreachable } from "./write-genesis.ts";
 
 function writersFlag(text: string): number {
   const count = natural(text);
@@ -59,7 +59,7 @@ export function testnetCommand(program: Command): void {
       "net",
     )
     .option("--first-port <port>", "first port to use (default: any free ports)", natural)
-    .option("--consensus <name>", "consensus algorithm: dag, pbft or collector (default: dag)")
+    .option("--consensus <name>", consensusHelp)
     .option("--rule <rule>", "commit rule of the dag algorithm: three, two or dual")
     .option("--faults <f>", "number of Byzantine writers to tolerate", natural)
     .option(

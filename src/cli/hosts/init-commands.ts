@@ -12,7 +12,11 @@ import {
 } from "../../app/host/config/index.ts";
 import { createHome, genesisWriter } from "../../app/host/setup/index.ts";
 import { call, genesisEndpoint } from "../../app/shared/api/index.ts";
-import { ConfigError, formatJoinRequest, parseGenesis } from "../../app/shared/genesis/index.ts";
+import {
+  ConfigError,
+  formatJoinRequest,
+  parseHostGenesis,
+} from "../../app/shared/genesis/index.ts";
 import { shellQuote } from "../../core/base/index.ts";
 import { signJoinRequest } from "../../core/committee/index.ts";
 import { loadKeyFile, readUserText, replaceFile } from "../../io/files/index.ts";
@@ -118,7 +122,7 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
       ? await call(from, genesisEndpoint, {})
       : await readUserText(options.genesis);
   const source = options.genesis ?? from;
-  const network = parseGenesis(genesisText, source);
+  const network = parseHostGenesis(genesisText, source);
   refuseUnreadableGenesis(network, { source, isFounding: false });
   const { group } = network;
   const external = options.external === undefined ? {} : { external: advertised.http };

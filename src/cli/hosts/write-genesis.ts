@@ -15,6 +15,10 @@ import { parsePastedKey } from "../lib/public-key.ts";
 import { warnOfLoopback } from "./loopback.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
+/** Describes the option `--consensus` of a new network. */
+export const consensusHelp =
+  "consensus algorithm: pbft (default), or dag (default for three writers) or collector, both of which a faulty writer can stall or overload";
+
 /** Adds the options that configure a new network. */
 export function withGenesis(command: Command): Command {
   return withRules(command)
@@ -23,7 +27,7 @@ export function withGenesis(command: Command): Command {
       "--administrator <key...>",
       "public keys of the administrators, who grant rights and change the committee; without any, neither is ever possible",
     )
-    .option("--consensus <name>", "consensus algorithm: dag, pbft or collector", "dag")
+    .option("--consensus <name>", consensusHelp)
     .option(
       "--rule <rule>",
       "commit rule of the dag algorithm: three (needs 3f+1 writers), two (faster; needs 5f+1) or dual (both paths); default: three",
@@ -46,7 +50,7 @@ export function withGenesis(command: Command): Command {
 export interface GenesisFlags {
   readonly name: string;
   readonly administrator?: string[];
-  readonly consensus: string;
+  readonly consensus?: string;
   readonly rule?: string;
   readonly threshold?: number;
   readonly epoch: number;
@@ -77,6 +81,7 @@ export async function writeGenesis(
     timeMs,
     ...consensusOf(writers.length, {
       consensus: options.consensus,
+      protocol: options.protocol,
       ...(options.rule === undefined ? {} : { rule: parseCommitRule(options.rule) }),
     }),
     writers,

@@ -173,6 +173,8 @@ function verifyConsensusMisbehaviour(
 ): Result<Finding> {
   if (isHiddenBatch(proof.kind) && hasRule("forgottenVotes", ordered))
     return notProven("the writer may have lost its vote with its disk");
+  if (proof.kind === "conflicting-votes" && !hasRule("sequentialPbft", ordered))
+    return notProven("this protocol version has no such votes");
   // Proofs of every algorithm can be decoded, but a protocol can verify only its own.
   const { misbehaviours } = network.consensus.configured.algorithm;
   if (!misbehaviours.some(({ kind }) => kind === proof.kind))

@@ -8,9 +8,9 @@ import type { Fault } from "./result.ts";
 export const protocolVersions = {
   /** Every network whose genesis names no version starts here. */
   oldest: 1,
-  newest: 5,
+  newest: 6,
   /** The first release that supports the newest version. */
-  newestSince: "0.4.0",
+  newestSince: "0.5.0",
   /** The highest number that a message, a state or a genesis can name. */
   max: 65_535,
 } as const;
@@ -136,6 +136,10 @@ const introducedIn = {
   policyNonces: 5,
   /** A resized committee gets no crash budget that its commit rule cannot keep. */
   liveResize: 5,
+  /** `pbft` decides one height at a time, and two of a writer's votes that contradict each other convict it. */
+  sequentialPbft: 6,
+  /** Three writers run the DAG instead of `pbft`, since only the DAG lets them tolerate a crash. More return to `pbft`. */
+  threeRunDag: 6,
 } as const;
 
 /** Whether a protocol version has a rule. */

@@ -181,7 +181,9 @@ export function checkedConfiguration(
   if (fault !== undefined) return fail("GENESIS_KEYS", fault);
   if (encodeConfiguration(configuration).length > limits.configurationBytesMax)
     return fail("GENESIS_COUNT", "addresses and labels of the writers are too long in total");
-  const algorithm = algorithms.find(({ name }) => name === consensus.algorithm);
+  const algorithm =
+    algorithms.find(({ name }) => name === consensus.algorithm) ??
+    algorithms.at(-1)?.withName?.(consensus.algorithm);
   if (algorithm !== undefined) {
     const configured = algorithm.configure(consensus.parameters, faults);
     // A group that remains after a split may be too small to tolerate any fault. It continues nevertheless.

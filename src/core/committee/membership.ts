@@ -21,6 +21,7 @@ import {
   resizeCommittee,
 } from "./configuration.ts";
 import type { Member } from "./member.ts";
+import { withCrashTolerance } from "./three-writers.ts";
 import type { ProtocolRelease } from "./upgrade.ts";
 
 /** A change that enough administrators signed. It takes effect at the end of the epoch. */
@@ -245,12 +246,11 @@ function buildNextEpoch(
     ? ok(draft)
     : resizeCommittee(current, members.length, context);
   if (!size.ok) return size;
-  const { consensus } = size.value;
   const threeTolerateCrash = hasDatedRule("threeBearCrashMs", context);
-  const faults =
+  const { consensus, faults } =
     threeTolerateCrash && !draft.hasExplicitBudget
-      ? withCrashTolerance(size.value, algorithms)
-      : size.value.faults;
+      ? withCrashTolerance(size.value, context)
+      : size.value;
   const epoch = current.epoch + 1;
   const governance = { administrators, threshold, lengthMs };
   const configuration = { epoch, faults, consensus, members, ...governance };
@@ -276,20 +276,6 @@ function buildNextEpoch(
     retainedOffenders: retained,
     impossible: new Map(),
   });
-}
-
-/**
- * Returns the fault budget of a committee. Three writers tolerate no Byzantine fault, but one crash if the algorithm
- * permits it.
- */
-function withCrashTolerance(
-  { consensus, faults }: Pick<EpochConfiguration, "consensus" | "faults">,
-  algorithms: readonly Algorithm[],
-): EpochConfiguration["faults"] {
-  if (faults.n !== 3) return faults;
-  const tolerant = { ...faults, c: 1 };
-  const algorithm = algorithms.find(({ name }) => name === consensus.algorithm);
-  return algorithm?.configure(consensus.parameters, tolerant).ok === true ? tolerant : faults;
 }
 
 /** Applies planned changes to the current epoch, in order. Error code: BAD_CHANGE, only if `isEverybodyReady`. */

@@ -8,6 +8,7 @@
  * tolerates. The other files are helpers that the algorithms share.
  */
 
+export { anyAlgorithm } from "./any-algorithm.ts";
 export type {
   AcceptedBatch,
   AcceptedPayload,

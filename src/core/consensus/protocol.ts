@@ -1,4 +1,4 @@
-import type { Author, Digest, PublicKey, Result } from "../base/index.ts";
+import type { Author, Digest, PublicKey, Result, RuleContext } from "../base/index.ts";
 import type { Shape, Value } from "../codec/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import type { AcceptedBatch, BatchPoint, BatchRange, Segment } from "./batch.ts";
@@ -33,6 +33,8 @@ export interface Algorithm {
    * stop when one fails, and stay safe as long as all are honest.
    */
   configureFraction(budget: FaultBudget): Result<Configured>;
+  /** Set if it stands for every algorithm that a program does not know. Returns the one with that name. */
+  readonly withName?: (name: string) => Algorithm;
 }
 
 /** An algorithm with checked parameters. */
@@ -86,6 +88,8 @@ export interface ParticipantParts {
   readonly seed: number;
   /** 16 random bytes that no earlier process of this writer has had. Safety after a lost disk may depend on them. */
   readonly nonce?: Uint8Array;
+  /** The protocol version of the epoch. Default: the newest. */
+  readonly rules?: Pick<RuleContext, "protocol">;
   /**
    * Whether the time of a batch must be attested by honest writers after its messages existed. All writers of an epoch
    * must agree on this. An algorithm whose votes always do that ignores it.
@@ -123,6 +127,8 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
   payloadOf?(record: LogRecord): readonly Segment[];
   /** False if the guard is ahead of the log, which then lost something that the writer signed. */
   isVouchedFor(records: readonly LogRecord[], signer: { guard: number; self: Author }): boolean;
+  /** Whether guard and log suffice after a storage error. Otherwise the writer then recovers as if it had lost them. */
+  toleratesFailedWrites?(rules: Pick<RuleContext, "protocol">): boolean;
 
   // ── certified ranges: responses to followers and to lagging hosts ──
 

@@ -1,4 +1,4 @@
-import { InvariantError } from "../base/index.ts";
+import { CodedError, InvariantError } from "../base/index.ts";
 import type { Configured, Protocol } from "./protocol.ts";
 
 /**
@@ -6,42 +6,48 @@ import type { Configured, Protocol } from "./protocol.ts";
  * algorithm, but can neither run it nor verify proofs of misbehaviour, which keeps them small.
  */
 export function verifyOnlyProtocol(configured: Configured): Protocol {
-  return new StubProtocol(configured, unsupported);
+  return stubProtocol(configured, unsupported);
 }
 
 /** Like {@link verifyOnlyProtocol}, but it also verifies proofs of misbehaviour. */
 export function judgeOnlyProtocol(configured: Configured, judge: Protocol["judge"]): Protocol {
-  return new StubProtocol(configured, judge);
+  return stubProtocol(configured, unsupported, judge);
+}
+
+/** The stub for an algorithm of a later release. Its methods throw UPGRADE_REQUIRED. */
+export function unknownProtocol(configured: Configured): Protocol {
+  return stubProtocol(configured, () => {
+    const name = JSON.stringify(configured.algorithm.name);
+    throw new CodedError(
+      "UPGRADE_REQUIRED",
+      `the network runs the algorithm ${name}, which this release lacks: upgrade smalti`,
+    );
+  });
 }
 
 function unsupported(): never {
   throw new InvariantError("a program that only verifies takes no part in consensus");
 }
 
-class StubProtocol implements Protocol {
-  readonly configured: Configured;
-
-  readonly judge: Protocol["judge"];
-
-  constructor(configured: Configured, judge: Protocol["judge"]) {
-    this.configured = configured;
-    this.judge = judge;
-  }
-
-  get genesisDigest(): never {
-    return unsupported();
-  }
-  get rangeShape(): never {
-    return unsupported();
-  }
-  readonly participant = unsupported;
-  readonly readRecord = unsupported;
-  readonly batchOf = unsupported;
-  readonly isVouchedFor = unsupported;
-  readonly rangeOf = unsupported;
-  readonly rangeValue = unsupported;
-  readonly isEmptyRange = unsupported;
-  readonly verifyRange = unsupported;
-  readonly recordsFrame = unsupported;
-  readonly rangeFrame = unsupported;
+function stubProtocol(
+  configured: Configured,
+  refuse: () => never,
+  judge: Protocol["judge"] = refuse,
+): Protocol {
+  const stub: Omit<Protocol, "genesisDigest"> = {
+    configured,
+    judge,
+    rangeShape: refuse,
+    participant: refuse,
+    readRecord: refuse,
+    batchOf: refuse,
+    isVouchedFor: refuse,
+    rangeOf: refuse,
+    rangeValue: refuse,
+    isEmptyRange: refuse,
+    verifyRange: refuse,
+    recordsFrame: refuse,
+    rangeFrame: refuse,
+  };
+  return Object.defineProperty(stub, "genesisDigest", { get: refuse }) as Protocol;
 }

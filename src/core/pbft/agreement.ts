@@ -15,6 +15,7 @@ import {
   isCertificateSigned,
   isQuorum,
   isVoteSigned,
+  type Position,
   preparedRound,
   type QuorumCertificate,
   type RoundChange,
@@ -80,14 +81,21 @@ export function applyAction(state: RoundState, action: Action): RoundState {
 
 /** `UponRoundTimeout`, and the second case of `UponRoundChange`: leaves all earlier rounds. */
 export function changeRound(state: RoundState, round: number, context: SignContext): Action {
-  const prepared = state.commit?.prepared ?? null;
+  return roundChangeWith(
+    state.commit?.prepared ?? null,
+    { height: heightOf(state), round },
+    context,
+  );
+}
+
+/** Signs a ROUND-CHANGE that names `prepared`. */
+export function roundChangeWith(
+  prepared: Certified | null,
+  position: Position,
+  context: SignContext,
+): ActionOf<"round-change"> {
   const named = prepared && { round: prepared.certificate.round, digest: prepared.header.digest };
-  const content = {
-    phase: "round-change",
-    height: heightOf(state),
-    round,
-    prepared: named,
-  } as const;
+  const content = { phase: "round-change", ...position, prepared: named } as const;
   return { type: "round-change", vote: signVote(content, context), prepared };
 }
 
@@ -121,7 +129,7 @@ export function justify(
 }
 
 /** Whether a quorum has prepared exactly what a round change names. */
-function isProven({ vote, prepared }: ProvenRoundChange, context: VerifyContext): boolean {
+export function isProven({ vote, prepared }: ProvenRoundChange, context: VerifyContext): boolean {
   if (vote.prepared === null || prepared === null) return vote.prepared === prepared;
   const { header, certificate } = prepared;
   return (

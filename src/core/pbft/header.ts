@@ -41,7 +41,8 @@ export function headerValue(header: Omit<Header, "digest">): Value {
   return [index, fromHex(prev), tsMs, round, proposer, parts, counts, demoted];
 }
 
-function withDigest(content: Omit<Header, "digest">): Header {
+/** Completes a header with its digest. */
+export function headerOf(content: Omit<Header, "digest">): Header {
   return { ...content, digest: taggedDigest("batch", encode(headerValue(content))) };
 }
 
@@ -52,7 +53,7 @@ const partShape: Shape<Part> = (value, what) => {
 
 export const headerShape: Shape<Header> = (value, what) => {
   const [index, prev, tsMs, round, proposer, parts, counts, demoted] = fields(8)(value, what);
-  return withDigest({
+  return headerOf({
     index: heightShape(index, `${what}.index`),
     prev: digest(prev, `${what}.prev`),
     tsMs: timeShape(tsMs, `${what}.tsMs`),
@@ -102,7 +103,7 @@ export function nextHeader(
     (author) => author !== proposer,
   );
   const authors = new Set<number>(parts.map(({ author }) => author));
-  return withDigest({
+  return headerOf({
     index: last.index + 1,
     prev: last.digest,
     tsMs,

@@ -18,6 +18,7 @@ import {
   type RecordName,
   StartupHandshakes,
 } from "../consensus/index.ts";
+import type { BatchChain } from "../pipelined-pbft/index.ts";
 import type { PbftConfig, SignContext, VerifyContext } from "./config.ts";
 import { Dissemination, type Needed } from "./dissemination.ts";
 import {
@@ -31,7 +32,7 @@ import { conflictOf, judge } from "./misbehaviour.ts";
 import { Outbox } from "./outbox.ts";
 import { type Peer, Peers } from "./peers.ts";
 import type { Certified } from "./proposal.ts";
-import { certificateOf, type Range, verifyDecision, verifyRange } from "./range.ts";
+import { certificateOf, verifyDecision, verifyRange } from "./range.ts";
 import { type PbftRecord, recoveryRecord, requestRecord } from "./records.ts";
 import { isBeyond, Recovery } from "./recovery.ts";
 import { acceptedBatch, type Request } from "./request.ts";
@@ -203,10 +204,11 @@ export class PbftParticipant implements Consensus {
     if (last !== undefined)
       this.#outbox.emit({ type: "certificate", certificate: certificateOf(last) });
     this.#logRecovery();
+    if (!this.#recovery.isActive) this.#voter.guardRestored();
   }
 
   stepRange(range: BatchRange, nowMs: number): Result<ConsensusStep> {
-    const batches = verifyRange(range as Range, this.#voter.state.last, this.#context);
+    const batches = verifyRange(range as BatchChain, this.#voter.state.last, this.#context);
     if (!batches.ok && batches.error.code !== "BROKEN_CHAIN") return batches;
     const step = this.#outbox.collect(nowMs, () => {
       if (!batches.ok)
@@ -294,10 +296,9 @@ export class PbftParticipant implements Consensus {
     this.#outbox.emit({ type: "took-part", author, round });
   }
 
-  /** Reports two votes that contradict each other. With f = 0, an honest writer that lost its disk may sign them. */
+  /** Reports two votes that contradict each other. */
   #compare(sender: Author, vote: Vote, known: Vote): void {
-    if (this.#context.config.f === 0 || this.#convicted.has(vote.author)) return;
-    if (conflictOf(vote, known) === undefined) return;
+    if (this.#convicted.has(vote.author) || conflictOf(vote, known) === undefined) return;
     const proof = { kind: "conflicting-votes", votes: [vote, known] } as const;
     const finding = judge(proof, this.#context);
     if (!finding.ok) return this.#outbox.fault(sender, finding.error);
@@ -331,7 +332,7 @@ export class PbftParticipant implements Consensus {
 
   /** Does all that is due at the current height. Returns the header whose requests are missing, if any. */
   #advance(): Needed | undefined {
-    if (this.#recovery.tryEnd(this.#decided, this.#peers.ready)) {
+    if (this.#recovery.tryEnd()) {
       this.#outbox.log(recoveryRecord(this.#decided + 1, true));
       this.#voter.onRecovered();
       this.#repeatSoon();
@@ -339,19 +340,22 @@ export class PbftParticipant implements Consensus {
     this.#sendRequests();
     // A height that an honest writer has decided needs no further vote.
     const isOpen = this.#decision === undefined && this.#decidedByHonest <= this.#decided;
-    const needed = this.isCurrent && isOpen ? this.#voter.advance() : undefined;
+    const needed = this.#isStarted && !this.#hasLeft && isOpen ? this.#vote() : undefined;
     this.#sendRequests();
     this.#decision ??= this.#voter.decision;
     return this.#decision === undefined ? needed : this.#tryAccept(this.#decision);
   }
 
+  #vote(): Needed | undefined {
+    const intact = this.#recovery.intactMinority(this.#peers.ready);
+    if (!this.#recovery.isActive) return this.#voter.advance(intact);
+    return intact && this.#voter.second(intact);
+  }
+
   #sendRequests(): void {
     if (!this.#isStarted || this.#hasLeft) return;
     const { last, prepare } = this.#voter.state;
-    this.#requests.sendOwn(
-      { last, accepted: prepare?.proposal.header },
-      this.#recovery.needsRequest,
-    );
+    this.#requests.sendOwn({ last, accepted: prepare?.proposal.header }, this.#recovery.isActive);
   }
 
   #tryAccept(decision: Certified): Needed | undefined {

@@ -1,24 +1,11 @@
 import { InvariantError, ok } from "../base/index.ts";
-import type {
-  AcceptedBatch,
-  Algorithm,
-  Configured,
-  LogRecord,
-  Protocol,
-} from "../consensus/index.ts";
-import { createVotingAlgorithm } from "../pipelined-pbft/index.ts";
-import { configOf, type PbftConfig } from "./config.ts";
+import type { AcceptedBatch, Configured, LogRecord, Protocol } from "../consensus/index.ts";
+import { type BatchChain, chainShape, chainValue } from "../pipelined-pbft/index.ts";
+import { type Committee, configOf } from "./config.ts";
 import { encodeMessage } from "./messages.ts";
-import { type ConflictingVotes, conflictingVotes, judge } from "./misbehaviour.ts";
+import { type ConflictingVotes, judge } from "./misbehaviour.ts";
 import { PbftParticipant } from "./participant.ts";
-import {
-  batchesPerRange,
-  certificateOf,
-  type Range,
-  rangeShape,
-  rangeValue,
-  verifyRange,
-} from "./range.ts";
+import { batchesPerRange, certificateOf, verifyRange } from "./range.ts";
 import {
   type DecidedRecord,
   guardCoveredBy,
@@ -34,7 +21,12 @@ function batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch 
   return acceptedBatch((record as DecidedRecord).decided.header, requests);
 }
 
-function protocolOf(configured: Configured, config: PbftConfig): Protocol<Range, ConflictingVotes> {
+/** Returns the algorithm among the writers of one epoch. */
+export function sequentialProtocol(
+  configured: Configured,
+  committee: Committee,
+): Protocol<BatchChain, ConflictingVotes> {
+  const config = configOf(committee);
   return {
     configured,
     genesisDigest: config.genesisDigest,
@@ -44,20 +36,23 @@ function protocolOf(configured: Configured, config: PbftConfig): Protocol<Range,
     payloadOf: (record) => (record as Partial<RequestRecord>).request?.segments ?? [],
     isVouchedFor: (records, { guard }) =>
       guard === 0 || records.some((record) => guardCoveredBy(record as PbftRecord) >= guard),
+    toleratesFailedWrites: () => true,
     rangeOf: (batches) =>
-      ok(
-        batches
-          .flatMap(({ record, parts }) => (parts === undefined ? [] : { record, parts }))
+      ok({
+        batches: batches
+          .flatMap(({ record, parts }) => (parts === undefined ? [] : { wire: record, parts }))
           .slice(0, batchesPerRange(config)),
-      ),
+        certificate: undefined,
+      }),
     certificateIn: (batches) => {
       const last = batches.at(-1);
       const record = last && readDecidedRecord(last.record);
       return record?.ok ? certificateOf(record.value.decided) : undefined;
     },
-    rangeValue,
-    rangeShape,
-    isEmptyRange: (range) => range.length === 0,
+    rangeValue: chainValue,
+    rangeShape: chainShape,
+    outlineOf: ({ batches }) => batches.map(({ wire }) => wire),
+    isEmptyRange: ({ batches }) => batches.length === 0,
     verifyRange: (range, after, { verifier, until }) => {
       const verified = verifyRange(range, after, { config, verifier }, until?.index);
       if (!verified.ok) return verified;
@@ -78,10 +73,3 @@ function protocolOf(configured: Configured, config: PbftConfig): Protocol<Range,
     judge: (proof, verifier) => judge(proof, { config, verifier }),
   };
 }
-
-/** PBFT, one height at a time: a rotating leader proposes a batch, and every writer broadcasts two votes for it. */
-export const sequentialPbft: Algorithm = createVotingAlgorithm(
-  "to-everybody",
-  () => [conflictingVotes],
-  (configured, committee) => protocolOf(configured, configOf(committee)) as unknown as Protocol,
-);

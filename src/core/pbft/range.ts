@@ -1,7 +1,8 @@
-import { fail, limits, ok, type Result } from "../base/index.ts";
-import { bytes, encode, fields, list, type Shape, type Value } from "../codec/index.ts";
+import { fail, ok, type Result } from "../base/index.ts";
+import { encode } from "../codec/index.ts";
 import type { BatchPoint, Certificate } from "../consensus/index.ts";
-import { type PbftConfig, perWriter, type VerifyContext } from "./config.ts";
+import type { BatchChain } from "../pipelined-pbft/index.ts";
+import type { PbftConfig, VerifyContext } from "./config.ts";
 import type { Header } from "./header.ts";
 import type { Certified } from "./proposal.ts";
 import {
@@ -10,14 +11,7 @@ import {
   readDecidedRecord,
   readRequestRecord,
 } from "./records.ts";
-import { requestWire } from "./request.ts";
 import { certificateValue, isCertificateSigned } from "./vote.ts";
-
-/** Consecutive batches, as the log stores them. Each has its own certificate. */
-export type Range = readonly {
-  readonly record: Uint8Array;
-  readonly parts: readonly Uint8Array[];
-}[];
 
 /** A batch from a range. */
 export interface VerifiedBatch {
@@ -32,42 +26,30 @@ const signaturesMax = 1536;
 export const batchesPerRange = ({ quorum }: PbftConfig): number =>
   Math.floor(signaturesMax / quorum);
 
-export const rangeValue = (range: Range): Value =>
-  range.map(({ record, parts }) => [record, parts]);
-
-export const rangeShape: Shape<Range> = (value, what) =>
-  list((item, name) => {
-    const [record, parts] = fields(2)(item, name);
-    return {
-      record: bytes(limits.headerBytesMax)(record, `${name}.batch`),
-      parts: perWriter(requestWire)(parts, `${name}.parts`),
-    };
-  }, limits.syncCommitsMax)(value, what);
-
 export function certificateOf({ certificate }: Certified): Certificate {
   return { index: certificate.height, bytes: encode(certificateValue(certificate)) };
 }
 
 /**
- * Verifies the batches of a range that follow `after`, up to the index `until`. Error codes: NOT_NEXT, NO_QUORUM,
- * BROKEN_CHAIN, WRONG_REQUEST, MALFORMED_*.
+ * Verifies the batches of a range that follow `after`, up to the index `until`. Each has its own certificate. Error codes:
+ * NOT_NEXT, NO_QUORUM, BROKEN_CHAIN, WRONG_REQUEST, MALFORMED_*.
  */
 export function verifyRange(
-  range: Range,
+  { batches }: BatchChain,
   after: BatchPoint,
   context: VerifyContext,
   until: number = Number.POSITIVE_INFINITY,
 ): Result<readonly VerifiedBatch[]> {
   const verified: VerifiedBatch[] = [];
   let last = after;
-  for (const batch of range) {
+  for (const batch of batches) {
     if (last.index >= until || verified.length === batchesPerRange(context.config)) break;
-    const record = readDecidedRecord(batch.record);
+    const record = readDecidedRecord(batch.wire);
     if (!record.ok) return record;
     const { decided } = record.value;
     if (decided.header.index <= after.index) continue;
     const linked = verifyDecision(decided, last, context);
-    const parts = linked.ok ? readParts(decided.header, batch.parts, context.config) : linked;
+    const parts = linked.ok ? readParts(decided.header, context.config, batch.parts) : linked;
     if (!parts.ok) return parts;
     verified.push({ record: record.value, parts: parts.value });
     last = decided.header;
@@ -97,8 +79,8 @@ export function verifyDecision(
 /** The writers that voted for the header have verified the signatures of its requests. */
 function readParts(
   { index, parts }: Header,
-  records: readonly Uint8Array[],
   config: PbftConfig,
+  records: readonly Uint8Array[] = [],
 ): Result<readonly RequestRecord[]> {
   const wrong = fail("WRONG_REQUEST", `batch ${index} names other requests`);
   if (records.length !== parts.length) return wrong;

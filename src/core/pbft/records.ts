@@ -113,6 +113,12 @@ export function readDecidedRecord(bytes: Uint8Array): Result<DecidedRecord> {
   return decided.ok ? ok(decidedRecord(decided.value, bytes)) : decided;
 }
 
+/** Whether a record of this type belongs to this algorithm. */
+export const isRecordType = (type: number): boolean => Object.values<number>(types).includes(type);
+
+/** Whether the record that completes a batch belongs to this algorithm, by its first byte: it is a list of two. */
+export const isDecidedRecord = (bytes: Uint8Array): boolean => bytes[0] === 0x82;
+
 /** Reads a record of the log. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readRecord(
   type: number,

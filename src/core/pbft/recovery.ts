@@ -1,7 +1,7 @@
-import { type Author, equalBytes } from "../base/index.ts";
+import { Author, equalBytes } from "../base/index.ts";
 import type { RoundState } from "./agreement.ts";
 import type { PbftConfig } from "./config.ts";
-import type { Status } from "./messages.ts";
+import type { Peer } from "./peers.ts";
 import type { Request } from "./request.ts";
 import { compareVotes, type Vote } from "./vote.ts";
 
@@ -16,8 +16,7 @@ export function isBeyond(vote: Vote, { last, roundChange, prepare, commit }: Rou
  * orders a request with the nonce of this process. Its former process ended before that nonce existed, so it never
  * decided that height, and never voted above it. The other n−f writers decide the height alone.
  *
- * With f = 0 they cannot. But then every certificate has the votes of all writers, so one intact writer prevents a fork.
- * The writer only waits until it has reached the heights that all peers report.
+ * If more than f writers recover at once, the others are no quorum, and `seconding.ts` applies.
  */
 export class Recovery {
   readonly #config: PbftConfig;
@@ -41,11 +40,6 @@ export class Recovery {
     return this.#phase === "intact";
   }
 
-  /** Whether the writer waits for a request of its own to be ordered. */
-  get needsRequest(): boolean {
-    return this.isActive && this.#config.f > 0;
-  }
-
   /** The number of peers on which it depends. */
   get peersNeeded(): number {
     return Math.max(1, Math.min(this.#config.quorum, this.#config.keys.length - 1));
@@ -59,15 +53,22 @@ export class Recovery {
     if (author === this.#self && equalBytes(nonce, this.#nonce)) this.#isNonceOrdered = true;
   }
 
-  /** Ends the recovery if the writer may vote above the height `decided`. Returns whether it did. */
-  tryEnd(decided: number, peers: readonly Pick<Status, "decided" | "isRecovering">[]): boolean {
-    const hasReachedAll =
-      peers.length === this.#config.keys.length - 1 &&
-      peers.every((peer) => peer.decided <= decided) &&
-      peers.some(({ isRecovering }) => !isRecovering);
-    const isSafe = this.#config.f > 0 ? this.#isNonceOrdered : hasReachedAll;
-    if (!this.isActive || !isSafe) return false;
+  /** Ends the recovery if the last batch has the nonce. Returns whether it did. */
+  tryEnd(): boolean {
+    if (!this.isActive || !this.#isNonceOrdered) return false;
     this.#phase = "recovered";
     return true;
+  }
+
+  /**
+   * The writers that are not recovering, if they are no quorum, but enough that every quorum has one of them. A writer
+   * without a link counts as intact, so nothing is seconded without it.
+   */
+  intactMinority(peers: readonly Peer[]): readonly Author[] | undefined {
+    const { keys, f, quorum } = this.#config;
+    const recovering = peers.filter(({ isRecovering }) => isRecovering).map(({ author }) => author);
+    if (this.isActive) recovering.push(this.#self);
+    if (recovering.length <= f || recovering.length >= quorum) return undefined;
+    return keys.map((_, i) => Author(i)).filter((author) => !recovering.includes(author));
   }
 }

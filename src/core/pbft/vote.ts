@@ -145,7 +145,8 @@ export const certificateShape: Shape<QuorumCertificate> = (value, what) => {
   return { ...ballot, signatures: perWriter(signatureShape)(values[4], `${what}.signatures`) };
 };
 
-function bytesToSign({ domain }: PbftConfig, content: Ballot | RoundEntry): Uint8Array {
+/** What the signature of a vote covers. */
+export function bytesToSign({ domain }: PbftConfig, content: Ballot | RoundEntry): Uint8Array {
   return signingBytes("vote", taggedDigest("vote", encode([domain, ...contentValues(content)])));
 }
 

@@ -1,4 +1,4 @@
-import type { Author } from "../base/index.ts";
+import type { Author, Digest } from "../base/index.ts";
 import type { Pacing } from "../consensus/index.ts";
 import {
   type Action,
@@ -26,6 +26,7 @@ import type { Certified, Proposal } from "./proposal.ts";
 import { actionRecord, decidedRecord, requestRecord } from "./records.ts";
 import type { Request } from "./request.ts";
 import { RoundTimer } from "./round-timer.ts";
+import { haveEntered, secondRoundChange, unanimous } from "./seconding.ts";
 import { guardBefore, guardOf, type QuorumCertificate } from "./vote.ts";
 import type { VoteTable } from "./vote-table.ts";
 
@@ -104,13 +105,28 @@ export class Voter {
     this.#deps.requests.table.pin(header, this.#state.commit?.prepared.header);
   }
 
-  /** Takes every action that is due. Returns the header whose requests it waits for, if any. */
-  advance(): Needed | undefined {
+  /**
+   * Takes every action that is due. Returns the header whose requests it waits for, if any. `intact`: the writers that
+   * the recovering ones second, if any.
+   */
+  advance(intact: readonly Author[] | undefined): Needed | undefined {
     this.#changeRound();
     const isLeader = this.leader === this.#deps.self;
     const needed = this.#state.prepare ? undefined : isLeader ? this.#propose() : this.#prepare();
     this.#take(commit(this.#state, this.#received, this.#deps));
-    this.#startTimer();
+    this.#startTimer(intact);
+    return needed;
+  }
+
+  /** Like {@link advance}, for a recovering writer: it only signs what all `intact` writers have signed. */
+  second(intact: readonly Author[]): Needed | undefined {
+    this.#take(secondRoundChange(this.#state, this.#received, intact, this.#deps));
+    const { round } = this.#state;
+    const prepared = unanimous(this.#received.prepares, intact, round);
+    const needed = prepared === undefined ? undefined : this.#prepare(prepared);
+    const committed = unanimous(this.#received.commits, intact, round);
+    if (committed !== undefined && committed === this.#state.prepare?.vote.digest)
+      this.#take(commit(this.#state, this.#received, this.#deps));
     return needed;
   }
 
@@ -135,14 +151,15 @@ export class Voter {
   }
 
   /** A later round begins once a quorum has entered it, so rounds stand still during an outage. */
-  #startTimer(): void {
+  #startTimer(intact: readonly Author[] | undefined): void {
     const { config, requests, outbox, onChange } = this.#deps;
     const { round, prepare: prepared } = this.#state;
     // An own request starts no timer: it may still be on this host's uplink. Its recipients start theirs.
     const hasBegun =
       round === 0
         ? this.#orderable.some((request) => requests.isOffered(request))
-        : roundEnteredBy(config.quorum, this.#received) >= round;
+        : roundEnteredBy(config.quorum, this.#received) >= round ||
+          (intact !== undefined && haveEntered(intact, round, this.#received));
     if ((hasBegun || prepared !== undefined) && !this.#timer.isRunning) {
       this.#timer.start(outbox.nowMs);
       onChange();
@@ -191,10 +208,12 @@ export class Voter {
     return nextHeader(last, { round, tsMs, parts }, config);
   }
 
-  #prepare(): Needed | undefined {
+  /** Accepts the leader's proposal; with `only`, just if it has that digest. */
+  #prepare(only?: Digest): Needed | undefined {
     const proposal = validProposal(this.#state, this.#received, this.#deps);
     if (proposal === undefined) return undefined;
     const { header, vote, certificate } = proposal;
+    if (only !== undefined && only !== header.digest) return undefined;
     const requests = this.#requestsOf(header);
     if (requests === undefined)
       return { header, sources: [vote.author, ...signersOf(certificate)] };
@@ -236,6 +255,12 @@ export class Voter {
   #moveGuard(place: number): void {
     this.#guard = Math.max(this.#guard, place);
     this.#deps.outbox.guard(this.#guard);
+  }
+
+  /** A vote from the log is sent again. If its sync had failed, the disk can still lose it, and the guard must show that. */
+  guardRestored(): void {
+    const places = this.newest.map(({ vote }) => guardOf(vote));
+    if (places.some((place) => place > this.#guard)) this.#moveGuard(Math.max(...places));
   }
 
   /** Tells the host that the log accounts for every vote again. */

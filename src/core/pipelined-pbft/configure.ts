@@ -1,4 +1,4 @@
-import { assert, fail, fromHex, ok, type Result } from "../base/index.ts";
+import { assert, fail, fromHex, ok, type PublicKey, type Result } from "../base/index.ts";
 import { encode, type Value } from "../codec/index.ts";
 import {
   type Algorithm,
@@ -72,6 +72,25 @@ export function votingGenesisSettings(
   return { faults: { n, f, c: 0, k: 0 }, consensus: { algorithm: name, parameters: {} } };
 }
 
+/** What {@link votingConfigOf} needs of a network. */
+interface VotingNetwork extends Pick<Configuration, "group" | "epoch" | "startMs"> {
+  readonly consensus: Pick<Protocol, "configured">;
+  readonly writers: readonly { readonly blockKey: PublicKey }[];
+  readonly parent?: { readonly at: { readonly commit: { readonly index: number } } };
+}
+
+/** Returns the committee of a network that runs PBFT or the collector. */
+export function votingConfigOf(network: VotingNetwork): PbftConfig {
+  const { configured } = network.consensus;
+  assert(configured instanceof ConfiguredVoting, "the network runs PBFT or the collector");
+  const keys = network.writers.map(({ blockKey }) => blockKey);
+  return configured.configOf({
+    ...network,
+    keys,
+    batchesBefore: network.parent?.at.commit.index ?? 0,
+  });
+}
+
 class ConfiguredVoting implements Configured {
   readonly algorithm: Algorithm;
   readonly parameters: unknown = {};
@@ -102,13 +121,17 @@ class ConfiguredVoting implements Configured {
   }
 
   protocolOf(configuration: Configuration): Protocol {
+    return this.#makeProtocol(this, this.configOf(configuration));
+  }
+
+  configOf(configuration: Configuration): PbftConfig {
     const { group, epoch, keys, startMs, batchesBefore } = configuration;
     const { budget, votes } = this.#settings;
     const quorum = quorumOf(budget);
     assert(keys.length === budget.n, "every writer has a key");
     assert(2 * quorum > budget.n + budget.f, "two quorums share an honest writer");
     const genesisDigest = taggedDigest("batch", encode([fromHex(group), epoch]));
-    return this.#makeProtocol(this, {
+    return {
       group,
       epoch,
       keys,
@@ -118,6 +141,6 @@ class ConfiguredVoting implements Configured {
       votes,
       f: budget.f,
       quorum,
-    });
+    };
   }
 }

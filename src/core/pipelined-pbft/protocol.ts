@@ -25,26 +25,17 @@ import { type BatchChain, chainShape, chainValue, verifyChain } from "./range.ts
 import { type PbftRecord, readPbftRecord } from "./records.ts";
 
 /**
- * Practical Byzantine fault tolerance (Castro and Liskov, OSDI '99): a primary proposes, and every writer broadcasts
- * its votes.
- */
-export const pbft: Algorithm = createVotingAlgorithm(
-  "to-everybody",
-  pbftMisbehaviours,
-  createProtocol,
-);
-
-/**
  * PBFT with the primary as collector of votes: the number of messages grows with n instead of n², and a decision takes
  * two message delays more.
  */
 export const collector: Algorithm = createVotingAlgorithm(
   "to-the-primary",
   pbftMisbehaviours,
-  createProtocol,
+  pipelinedProtocol,
 );
 
-function createProtocol(configured: Configured, config: PbftConfig): Protocol {
+/** Returns either algorithm among the writers of one epoch. */
+export function pipelinedProtocol(configured: Configured, config: PbftConfig): Protocol {
   return new PbftProtocol(configured, config) as unknown as Protocol;
 }
 
@@ -141,11 +132,4 @@ class PbftProtocol implements Protocol<BatchChain, PbftMisbehaviour> {
   judge(proof: PbftMisbehaviour, verifier: Verifier): Result<Finding> {
     return judgePbft(proof, { config: this.config, verifier });
   }
-}
-
-/** Returns the configuration of a protocol that is PBFT or the collector. */
-export function pbftConfigOf({ consensus }: { readonly consensus: Protocol }): PbftConfig {
-  const protocol: unknown = consensus;
-  assert(protocol instanceof PbftProtocol, "the network runs PBFT or the collector");
-  return protocol.config;
 }

@@ -54,6 +54,7 @@ export function createConsensus(options: WriterOptions, spreading: FrameRelay): 
     hasLeft: guard.joined !== undefined,
     seed,
     nonce: options.nonce,
+    rules: recovery.state,
     attestsTime: hasRule("attestedTime", recovery.state),
     logsCertificates: hasRule("loggedCertificates", recovery.state),
     onItsWayMs: (from) => spreading.inTransitMs(from),

@@ -1,14 +1,15 @@
 import { readGenesis } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import { bytes, list, read } from "../../core/codec/index.ts";
+import { anyAlgorithm } from "../../core/consensus/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { dagForJudges } from "../../core/dag/index.ts";
-import { votingForJudges } from "../../core/pipelined-pbft/index.ts";
+import { votingForJudges } from "../../core/pbft/index.ts";
 import { type Trust, walkHops } from "../../core/proof/index.ts";
 import { hostOfPage } from "./paths.ts";
 import { collectPromptResponses, getBytes, getText } from "./request.ts";
 
-const algorithms = [dagForJudges, ...votingForJudges];
+const algorithms = [dagForJudges, ...votingForJudges, anyAlgorithm];
 const verifier = new Ed25519Verifier();
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 

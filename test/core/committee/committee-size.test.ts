@@ -13,7 +13,7 @@ import {
 } from "../../../src/core/committee/index.ts";
 import { commitRule, dagGenesisSettings, mayStall } from "../../../src/core/dag/index.ts";
 import { decide } from "../../../src/core/mirror/index.ts";
-import { pbft } from "../../../src/core/pipelined-pbft/index.ts";
+import { pbft } from "../../../src/core/pbft/index.ts";
 import {
   algorithms,
   configuration,

@@ -1,8 +1,9 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { collector, isPbftMessage, pbft } from "../../../src/core/pipelined-pbft/index.ts";
+import { collector, isPbftMessage } from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
+import { pipelinedPbft as pbft } from "../../support/consensus/pipelined.ts";
 import { tier } from "../../support/scope.ts";
 
 /** Frames of the algorithm for one decision without faults. The payload is sent to all, apart from the votes. */

@@ -1,6 +1,6 @@
 // Tier: ci
 import { describe } from "node:test";
-import { sequentialPbft as algorithm } from "../../../src/core/pbft/index.ts";
+import { pbft as algorithm } from "../../../src/core/pbft/index.ts";
 import { conformance } from "../../../testing/conformance/index.ts";
 
 for (const [n, f] of [

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { exploreRandomly } from "../../../sim/index.ts";
 import { isLong } from "../../support/scope.ts";
 
-const always = ["a fetch", "a lost disk"];
-const withTwins = ["a conviction", ...always, "a prepared round fails"];
+const always = ["a fetch", "a lost disk", "a prepared round fails", "a seconded vote"];
+const withTwins = ["a conviction", ...always];
 
 for (const [writers, seeds, expected] of [
   [3, 10, always],

@@ -9,11 +9,11 @@ import {
   decodePbftMessage,
   encodePbftMessage,
   type PbftMessage,
-  pbft,
-  pbftConfigOf,
   requestSigner,
+  votingConfigOf,
 } from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet, type ConformanceWriter } from "../../../testing/conformance/index.ts";
+import { pipelinedPbft as pbft } from "../../support/consensus/pipelined.ts";
 
 const textsOf = ({ accepted }: Pick<ConformanceWriter, "accepted">): readonly string[] =>
   accepted.flatMap(({ payloads }) =>
@@ -120,7 +120,7 @@ for (const what of ["requests", "nudges"] as const)
     await net.boot();
     await net.run(1500);
     const sign = (bytes: Uint8Array) => net.signatures.signer("w3 block").sign(bytes);
-    const make = requestSigner(pbftConfigOf(net.network), Author(3), sign);
+    const make = requestSigner(votingConfigOf(net.network), Author(3), sign);
     const messageOf = (number: number): PbftMessage =>
       what === "nudges"
         ? { type: "nudge", until: 1e9 }

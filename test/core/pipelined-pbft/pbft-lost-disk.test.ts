@@ -13,14 +13,14 @@ import {
   encodePbftMessage,
   makeBatch,
   type PbftMessage,
-  pbft,
-  pbftConfigOf,
   readBatch,
   type Vote,
   voteBytes,
+  votingConfigOf,
 } from "../../../src/core/pipelined-pbft/index.ts";
 import { type ViewChange, viewChangeBytes } from "../../../src/core/pipelined-pbft/view-change.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
+import { pipelinedPbft as pbft } from "../../support/consensus/pipelined.ts";
 
 type Proposal = Extract<PbftMessage, { type: "propose" }>;
 
@@ -33,7 +33,7 @@ function twinOf(first: Proposal, net: ConformanceNet): Proposal {
   assert.ok(read.ok);
   const { wire, digest } = makeBatch({ ...read.value, tsMs: read.value.tsMs + 1 });
   const vote = { ...first.vote, digest };
-  const bytes = voteBytes(pbftConfigOf(net.network), vote);
+  const bytes = voteBytes(votingConfigOf(net.network), vote);
   const signature = net.signatures.signer(`w${liar} block`).sign(bytes);
   return { ...first, batch: wire, vote: { ...vote, signature } };
 }
@@ -135,7 +135,7 @@ test("a commit vote that a writer lost with its disk convicts it neither now nor
   const old = { ...change, isReturning: false };
   const signature = net.signatures
     .signer(`w${author} block`)
-    .sign(viewChangeBytes(pbftConfigOf(network), old));
+    .sign(viewChangeBytes(votingConfigOf(network), old));
   assert.deepEqual(codes({ ...old, signature }), [
     "ok",
     "NOT_ORDERABLE",

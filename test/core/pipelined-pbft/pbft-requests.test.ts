@@ -11,16 +11,16 @@ import {
   genesisTip,
   nextBatch,
   type PbftMessage,
-  pbft,
-  pbftConfigOf,
   requestSigner,
   voteBytes,
+  votingConfigOf,
 } from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
+import { pipelinedPbft as pbft } from "../../support/consensus/pipelined.ts";
 
 const faults = { n: 4, f: 1, c: 0, k: 0 };
 const { network, signatures } = new ConformanceNet({ algorithm: pbft, parameters: {}, faults }, 1);
-const config = pbftConfigOf(network);
+const config = votingConfigOf(network);
 const signOf = (name: string) => (bytes: Uint8Array) =>
   signatures.signer(`${name} block`).sign(bytes);
 const aside = { accepted: 0, clockMs: config.startMs };

@@ -1,7 +1,8 @@
 // Tier: quick
 import { describe } from "node:test";
-import { collector, pbft } from "../../../src/core/pipelined-pbft/index.ts";
+import { collector } from "../../../src/core/pipelined-pbft/index.ts";
 import { conformance } from "../../../testing/conformance/index.ts";
+import { pipelinedPbft as pbft } from "../../support/consensus/pipelined.ts";
 import { isLong, isQuick } from "../../support/scope.ts";
 
 // Usual sizes of committees. The large ones take long.

@@ -15,7 +15,7 @@ import {
 } from "../../../io/files/index.ts";
 import { SodiumVerifier } from "../../../io/signatures/index.ts";
 import { DiskReserve } from "../../../io/storage/index.ts";
-import { ConfigError, parseGenesis } from "../../shared/genesis/index.ts";
+import { ConfigError, parseHostGenesis } from "../../shared/genesis/index.ts";
 import { type Bandwidth, createBandwidth } from "../../shared/http/index.ts";
 import { lastEpochMarker } from "../committee/index.ts";
 import {
@@ -92,7 +92,7 @@ export async function openHostContext(
   const config = await loadConfig(directory);
   const home = homeOf(directory, config);
   const genesisText = await readGenesis(home.genesisFile);
-  const network = parseGenesis(genesisText, home.genesisFile);
+  const network = parseHostGenesis(genesisText, home.genesisFile);
   const nodeKey = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
   refuseUnreadableGenesis(network, {
     source: home.genesisFile,

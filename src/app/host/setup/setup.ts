@@ -190,7 +190,8 @@ function testnetGenesis(
     ...consensusOf(n, {
       f,
       k,
-      ...(consensus === undefined ? {} : { consensus }),
+      consensus,
+      protocol: options.protocol,
       ...(rule === undefined ? {} : { rule }),
     }),
     writers,

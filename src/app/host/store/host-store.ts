@@ -359,7 +359,10 @@ export class HostStore {
     const records = await this.#readLog(network.consensus, state.commit.index);
     // A sole writer has no peer to query after a failed write. It sent only what it had synced, so the guard and the
     // log decide alone.
-    const mustQueryPeers = this.#hasFailureMarker && network.writers.length > 1;
+    const mustQueryPeers =
+      this.#hasFailureMarker &&
+      network.writers.length > 1 &&
+      network.consensus.toleratesFailedWrites?.(state) !== true;
     const maySign =
       (options.isGuardIntact || transition === "enters") &&
       (options.hasSignedElsewhere !== true || transition === "returns") &&

@@ -18,4 +18,4 @@ export {
   splitsIn,
   withSplit,
 } from "./genesis-file.ts";
-export { parseGenesis } from "./parse-genesis.ts";
+export { parseGenesis, parseHostGenesis } from "./parse-genesis.ts";
