@@ -7,7 +7,7 @@ interface Observation {
   readonly host: string;
 }
 
-/** A fault of an algorithm that is known and not repaired. `SECURITY.md` describes each. */
+/** A fault of an algorithm that is known and not repaired. `docs/concepts/consensus.md` describes each. */
 interface OpenFault {
   readonly name: string;
   /** The bounds on usage that it exceeds. No open fault excuses a failure of safety or of progress. */

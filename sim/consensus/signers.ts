@@ -27,16 +27,18 @@ interface Votes {
   readonly signed: readonly Signed[];
 }
 
-function readVotes(bytes: Uint8Array, network: Network): Votes | undefined {
-  const sequential = read(bytes, certificateShape, "certificate");
-  if (sequential.ok) {
-    const { height: index, digest, signatures } = sequential.value;
-    const message = bytesToSign(configOf(votingConfigOf(network)), {
-      ...sequential.value,
-      phase: "commit",
-    });
-    return { index, digest, signed: signatures.map((one) => ({ ...one, message })) };
-  }
+function readSequentialVotes(bytes: Uint8Array, network: Network): Votes | undefined {
+  const decoded = read(bytes, certificateShape, "certificate");
+  if (!decoded.ok) return undefined;
+  const { height: index, digest, signatures } = decoded.value;
+  const message = bytesToSign(configOf(votingConfigOf(network)), {
+    ...decoded.value,
+    phase: "commit",
+  });
+  return { index, digest, signed: signatures.map((one) => ({ ...one, message })) };
+}
+
+function readPipelinedVotes(bytes: Uint8Array, network: Network): Votes | undefined {
   const decoded = readCertificate(bytes);
   if (!decoded.ok) return undefined;
   const message = voteBytes(network, { ...decoded.value, phase: "commit" });
@@ -64,13 +66,18 @@ export function countSigners(
   { network, signatures }: Committee,
 ): { readonly index: number; readonly digest: string; readonly writers: number } | undefined {
   const isDag = network.configuration.consensus.algorithm === "dag";
-  const votes = (isDag ? readDagVotes : readVotes)(bytes, network);
-  if (votes === undefined) return undefined;
-  const valid = votes.signed.filter(({ author, message, signature }) => {
+  const isValid = ({ author, message, signature }: Signed): boolean => {
     const key = network.writers[author]?.blockKey;
     return key !== undefined && signatures.verifier.verify(key, message, signature);
-  });
-  return { ...votes, writers: new Set(valid.map(({ author }) => author)).size };
+  };
+  // The certificates of both forms of PBFT look alike, and are valid in at most one.
+  const readings = (isDag ? [readDagVotes] : [readPipelinedVotes, readSequentialVotes])
+    .flatMap((readVotes) => readVotes(bytes, network) ?? [])
+    .map((votes) => ({
+      ...votes,
+      writers: new Set(votes.signed.filter(isValid).map(({ author }) => author)).size,
+    }));
+  return readings.sort((a, b) => b.writers - a.writers)[0];
 }
 
 /** Whether so many writers have cosigned a checkpoint that any two such sets share an honest one. */

@@ -1191,7 +1191,7 @@ export const mutants = [
   },
   {
     file: "core/mirror/update/commit-budget.js",
-    find: " && changes <= times * limits.changesMax",
+    find: " && changes <= times * this.#max.changes",
     put: "",
     says: "a commit's changes are not counted",
   },

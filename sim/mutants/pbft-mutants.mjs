@@ -55,12 +55,7 @@ export const pbftMutants = [
     "",
     "vote",
   ),
-  sampled(
-    "a writer that lost its disk votes at once",
-    "this.#config.f > 0 ? this.#isNonceOrdered : hasReachedAll",
-    "true",
-    "recovery",
-  ),
+  sampled("a writer that lost its disk votes at once", " || !this.#isNonceOrdered", "", "recovery"),
   sampled(
     "any former request ends a recovery",
     " && equalBytes(nonce, this.#nonce)",

@@ -115,12 +115,15 @@ test("docs/spec/wire.md describes every message", () => {
   // Other sections have arrays that begin with the same numbers.
   const sections = page
     .split(/^## /m)
-    .filter((section) => /^(Links between writers|PBFT and the collector)\n/.test(section));
+    .filter((section) =>
+      /^(Links between writers|PBFT|Pipelined PBFT and the collector)\n/.test(section),
+    );
   const documented = [...sections.join("").matchAll(/`\[(\d+)[,\]]/g)].map(([, code]) =>
     Number(code),
   );
   const files = [
     "src/core/dag/messages.ts",
+    "src/core/pbft/messages.ts",
     "src/core/pipelined-pbft/messages.ts",
     "src/core/replica/messages.ts",
     "src/core/broadcast/relay-messages.ts",
@@ -130,8 +133,12 @@ test("docs/spec/wire.md describes every message", () => {
       /const codes = \{([^}]+)\}/.exec(readFileSync(join(root, file), "utf8")) ?? [];
     return [...table.matchAll(/: (0x[\da-f]+|\d+)\b/g)].map(([, code]) => Number(code));
   });
-  assert.equal(codes.length, 31);
-  assert.equal(new Set(codes).size, codes.length, "each code belongs to one message");
+  assert.equal(codes.length, 40);
+  assert.equal(
+    new Set(codes).size,
+    codes.length - 1,
+    "only the two forms of PBFT share a code, for records",
+  );
   assert.deepEqual(new Set(documented), new Set(codes));
 });
 

@@ -33,6 +33,8 @@ const startMs = 1_700_000_000_000;
 export interface Candidate {
   readonly algorithm: Algorithm;
   readonly parameters: unknown;
+  /** Protocol version of the network. Default: 1. */
+  readonly protocol?: number;
   readonly faults: {
     readonly n: number;
     readonly f: number;
@@ -296,13 +298,14 @@ export class ConformanceNet {
   readonly #lastMs = new Map<string, number>();
   #session = 0;
 
-  constructor({ algorithm, parameters, faults }: Candidate, seed: number) {
+  constructor({ algorithm, parameters, faults, protocol }: Candidate, seed: number) {
     this.random = new Prng(seed);
     const key = (name: string) => this.signatures.signer(name).publicKey;
     const network = networkOf(
       {
         name: `conformance ${seed}`,
         timeMs: startMs,
+        protocol,
         faults,
         consensus: { algorithm: algorithm.name, parameters },
         writers: Array.from({ length: faults.n }, (_, i) => ({

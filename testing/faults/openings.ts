@@ -3,6 +3,7 @@ import type { Author, LinkId } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
 import { encodePayload, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
+import { decodeMessage, isMessage } from "../../src/core/pbft/index.ts";
 import {
   decodePbftMessage,
   encodePbftMessage,
@@ -120,9 +121,14 @@ function decodeFrame(frame: Uint8Array): PbftMessage | undefined {
   return decoded?.ok === true ? decoded.value : undefined;
 }
 
+function isSequentialVote(frame: Uint8Array): boolean {
+  const decoded = isMessage(frame) ? decodeMessage(frame) : undefined;
+  return decoded?.ok === true && "vote" in decoded.value;
+}
+
 /**
  * Makes a writer send a second new-view message for each view. That is possible for the first of four writers that run
- * PBFT or the collector algorithm; any other writer merely casts no votes.
+ * pipelined PBFT or the collector algorithm; any other writer merely casts no votes.
  */
 export function withSecondOpenings(honest: HostPorts, loadKey: KeyLoader): HostPorts {
   let currentHost: (() => { readonly network: Network }) | undefined;
@@ -162,7 +168,7 @@ export function withSecondOpenings(honest: HostPorts, loadKey: KeyLoader): HostP
       }),
     });
     const maySend = (frame: Uint8Array): boolean =>
-      harmless.has(decodeFrame(frame)?.type ?? "hello");
+      harmless.has(decodeFrame(frame)?.type ?? "hello") && !isSequentialVote(frame);
     return override(links, {
       send: (to, frame) => {
         if (maySend(frame)) links.send(to, frame);

@@ -59,6 +59,8 @@ import { newestReport } from "./epoch-report.ts";
 export interface SignerOptions extends CommonOptions {
   /** Whether the change is a step of another command, and gets no advice. */
   readonly isQuiet?: boolean;
+  /** Whether its outcome is not printed either. */
+  readonly isSilent?: boolean;
   readonly signWith?: readonly string[];
 }
 
@@ -232,7 +234,7 @@ export async function signProposedChange(text: string, options: SignerOptions): 
 export async function submitSigned(
   signed: SignedChange,
   { trust, options }: Submission,
-): Promise<void> {
+): Promise<boolean> {
   const statuses = await requestQuorum(selectServers(options, trust), (server, signal) =>
     requestStatus(trust, server, { id: signed.id, timeoutMs: 5000, signal }),
   );
@@ -241,7 +243,7 @@ export async function submitSigned(
       "CONFLICT",
       "this change was decided earlier, and may have been withdrawn since; if it is needed, propose it again; see: smalti member plan",
     );
-  await submitChange(signed, { trust, options });
+  return submitChange(signed, { trust, options });
 }
 
 /** Loads the keys of `--sign-with`. */
@@ -253,14 +255,14 @@ export async function loadAdministratorKeys(options: SignerOptions): Promise<rea
 
 interface Submission {
   readonly trust: EpochTrust;
-  readonly options: CommonOptions & { readonly isQuiet?: boolean };
+  readonly options: SignerOptions;
 }
 
 /** Delay before a command prints what it is waiting for, milliseconds. */
 const progressDelayMs = 5000;
 
 /** Submits a signed change, and prints the outcome. Returns whether it needs no more signatures. */
-async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
+export async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
   const progressTimer = setTimeout(
     () => printStderr("waiting for a quorum of writers to commit the change; see: smalti status"),
     progressDelayMs,
@@ -300,7 +302,7 @@ async function submitAndAwait(
       printLine(`${id.slice(0, 16)}  ${outcome.text}`);
     if (outcome.state === "decided")
       await followUp(signed.record.change, { trust, options }, epoch);
-    if (options.output === "json") printJson({ id, ...outcome });
+    if (options.output === "json" && options.isSilent !== true) printJson({ id, ...outcome });
     return outcome.state === "decided";
   }
   throw new CodedError(
@@ -334,10 +336,10 @@ async function followUp(
   epoch: number,
 ): Promise<void> {
   const { administrators } = trust.network.configuration;
-  if (change.kind === "upgrade" && administrators.length > 0)
-    printStderr(plannedUpgradeText(change.version));
-  else if (change.kind === "upgrade" || change.kind === "end-epoch")
+  if (change.kind === "end-epoch" || (change.kind === "upgrade" && administrators.length === 0))
     await awaitNextEpoch(epoch, options);
+  else if (change.kind === "upgrade" && options.isQuiet !== true)
+    printStderr(plannedUpgradeText(change.version));
 }
 
 /** Waits until the next epoch has begun: commands that follow expect its writers. */

@@ -2,11 +2,12 @@ import { isDeepStrictEqual } from "node:util";
 import type { Command } from "commander";
 import * as v from "valibot";
 import { secretFindings } from "../../app/client/health/index.ts";
-import type { EpochReport } from "../../app/shared/api/index.ts";
+import { type EpochReport, readProtocolStatus } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import {
+  budgetFault,
   type EpochConfiguration,
   epochOf,
   isFaultIntolerant,
@@ -42,6 +43,7 @@ import {
 } from "./change.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 import { refoundCommand } from "./refound-commands.ts";
+import { switchCommand } from "./switch-command.ts";
 import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
 
 /** `smalti member`: lists and changes the committee. */
@@ -301,6 +303,16 @@ export function epochCommands(program: Command): void {
     .option("--parameters <json>", "parameters of the algorithm; for dag: rule, leadersPerRound")
     .action(changeRule);
   upgradeCommand(epoch);
+  switchCommand(epoch);
+  withSigners(
+    epoch
+      .command("budget <changes>")
+      .description(
+        `set how many changes one publisher can make in a commit, from the next epoch on: ${limits.commitChanges} to ${limits.changesMax}; hosts need memory in proportion`,
+      ),
+  ).action((text: string, options: SignerOptions) =>
+    proposeChange({ kind: "budget", changes: budgetFlag(text) }, options),
+  );
   refoundCommand(epoch);
   withSigners(
     epoch
@@ -321,6 +333,14 @@ export function epochCommands(program: Command): void {
     .requiredOption("--administrator <key...>", "public keys of all administrators", publicKeyFlag)
     .requiredOption("--threshold <k>", "how many of them must sign a change", Number)
     .action(changeAdministrators);
+}
+
+/** Parses the budget of a commit. Throws USAGE. */
+function budgetFlag(text: string): number {
+  const changes = /^\d{1,9}$/.test(text) ? Number(text) : Number.NaN;
+  const fault = budgetFault(changes);
+  if (fault !== undefined) throw new ConfigError("USAGE", `${fault}, not ${text}`);
+  return changes;
 }
 
 interface RuleOptions extends SignerOptions {
@@ -418,6 +438,8 @@ async function showEpoch(options: CommonOptions): Promise<void> {
     );
   printLine(windowText(report, trust.network));
   for (const line of lines) printLine(line);
+  const { commitChanges = limits.changesMax } = readProtocolStatus(report);
+  printLine(`a publisher can make ${commitChanges} changes in a commit`);
   // This tells operators whether they may stop a writer that they replaced.
   const sources = { network: trust.network, servers: selectServers(options, trust) };
   for (const { kind, why, next } of epoch === 0 ? [] : await secretFindings(sources))

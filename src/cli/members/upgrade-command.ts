@@ -72,16 +72,17 @@ export function upgradeCommand(epoch: Command): void {
         "add signatures to the upgrade that another administrator proposed in this file",
       ).conflicts("to"),
     )
-    .action(upgrade);
+    .action(async (options: UpgradeFlags) => void (await upgrade(options)));
 }
 
-async function upgrade(options: UpgradeFlags): Promise<void> {
+/** Proposes or signs an upgrade. Returns whether it is decided. */
+export async function upgrade(options: UpgradeFlags): Promise<boolean> {
   const trust = await loadNewestTrust(options);
   const proposal =
     options.proposal === undefined ? undefined : await readProposal(options.proposal, trust);
   const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
   const reports = await fetchEpochReports(options, trust);
-  if (reportIfUpgraded(confirmedVersions(reports, trust), version, options)) return;
+  if (reportIfUpgraded(confirmedVersions(reports, trust), version, options)) return true;
   const report = defined(newestReport(reports, trust.network.faults.f), "a server has responded");
   const keys = await loadUpgradeKeys(options, trust);
   // Every signer checks the writers again: the proposal may be old, or its author dishonest.
@@ -94,7 +95,7 @@ async function upgrade(options: UpgradeFlags): Promise<void> {
     printStderr(
       `signing: ${changeText(proposal.upgrade)}; valid until ${new Date(unsigned.record.untilMs).toISOString()}`,
     );
-  await signAndSubmit(unsigned, keys, { options, trust });
+  return signAndSubmit(unsigned, keys, { options, trust });
 }
 
 interface Invocation {
@@ -118,7 +119,7 @@ async function signAndSubmit(
   change: SignedChange,
   keys: readonly LoadedKey[],
   { options, trust }: Invocation,
-): Promise<void> {
+): Promise<boolean> {
   const { configuration } = trust.network;
   const { id, record } = change;
   const { administrators } = changeApprovers(configuration, record.change);
@@ -131,12 +132,14 @@ async function signAndSubmit(
   const signed = withSignatures(change, signers, { configuration, verifier: trust.verifier });
   const signedBy = new Set(signed.signatures.map(([key]) => key));
   const missing = missingSignatures(configuration, record.change, signedBy);
-  if (missing === 0) return void (await submitSigned(signed, { trust, options }));
+  if (missing === 0) return submitSigned(signed, { trust, options });
   const file = options.proposal ?? `upgrade-${id.slice(0, 16)}.json`;
   await writeProposal(file, signed);
-  const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: smalti epoch upgrade --proposal FILE`;
-  if (options.output === "json") printJson({ id, state: "waits", missing, file, text });
+  const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: smalti epoch ${options.isQuiet === true ? "switch" : "upgrade"} --proposal FILE`;
+  if (options.isSilent === true) printStderr(text);
+  else if (options.output === "json") printJson({ id, state: "waits", missing, file, text });
   else printLine(`${id.slice(0, 16)}  ${text}`);
+  return false;
 }
 
 /** Collects the writers' announcements, and warns about hosts that are not ready. Throws UPGRADE_NOT_READY. */
@@ -164,7 +167,10 @@ interface Versions {
 }
 
 /** The highest version that more than f servers run, and the one that all of them plan: a plan can be withdrawn. */
-function confirmedVersions(reports: readonly EpochReport[], { network }: EpochTrust): Versions {
+export function confirmedVersions(
+  reports: readonly EpochReport[],
+  { network }: EpochTrust,
+): Versions {
   const statuses = reports.map(readProtocolStatus);
   const running = statuses.map(({ version }) => version).sort((a, b) => b - a);
   const current = Math.min(...running.slice(0, network.faults.f + 1));
@@ -178,7 +184,7 @@ function confirmedVersions(reports: readonly EpochReport[], { network }: EpochTr
 function reportIfUpgraded(
   { current, planned }: Versions,
   version: number,
-  { output, to }: UpgradeFlags,
+  { output, to, isQuiet }: UpgradeFlags,
 ): boolean {
   if (to !== undefined && to < current)
     throw new CodedError(
@@ -186,6 +192,7 @@ function reportIfUpgraded(
       `the network runs protocol version ${current}, and a version is never lowered`,
     );
   if (planned < version) return false;
+  if (isQuiet === true) return true;
   const isRunning = current >= version;
   const text = isRunning
     ? `the network already runs protocol version ${current}`

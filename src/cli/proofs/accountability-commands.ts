@@ -59,6 +59,7 @@ import {
 } from "../lib/context.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { loadNewestTrust, proposeWithKeys } from "../members/change.ts";
+import { forkCommand } from "./fork-command.ts";
 
 /** `smalti opinion`: the hosts' opinions of one another, which are the output of their failure detectors. */
 export function opinionCommands(program: Command): void {
@@ -138,6 +139,7 @@ export function evidenceCommands(program: Command): void {
   withOutput(
     withTrust(evidence.command("submit <file>").description("submit a proof to the writers")),
   ).action(submit);
+  forkCommand(evidence);
 }
 
 function coded(code: string, message: string): Error {

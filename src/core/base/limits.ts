@@ -171,6 +171,8 @@ export const limits = {
   changeListBytesMax: 268_435_456,
   /** Changes in one change list. A longer list is refused. */
   changesMax: 1_000_000,
+  /** Changes of one publisher in a commit of a new network. Administrators can raise it up to `changesMax`. */
+  commitChanges: 100_000,
   /** Bytes that a change list needs for each change beyond the first 64. A denser list is refused. */
   bytesPerChangeMin: 32,
   /** Bytes that a change list needs for each parent directory beyond the first 256. A denser list is refused. */

@@ -140,6 +140,8 @@ const introducedIn = {
   sequentialPbft: 6,
   /** Three writers run the DAG instead of `pbft`, since only the DAG lets them tolerate a crash. More return to `pbft`. */
   threeRunDag: 6,
+  /** Administrators set the budget of a commit. A merge is charged for its real size. */
+  commitBudget: 6,
 } as const;
 
 /** Whether a protocol version has a rule. */

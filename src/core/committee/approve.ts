@@ -9,7 +9,7 @@ import {
   type Result,
 } from "../base/index.ts";
 import { quorumOf } from "../consensus/index.ts";
-import { type CommitteeChange, isImmediate } from "./changes.ts";
+import { budgetFault, type CommitteeChange, isImmediate } from "./changes.ts";
 import { administratorsFault, type EpochConfiguration, lengthFault } from "./configuration.ts";
 import { addressFault } from "./member.ts";
 import {
@@ -175,6 +175,7 @@ function changeFault(
       ? undefined
       : `there is no algorithm ${JSON.stringify(algorithm)}`;
   }
+  if (change.kind === "budget") return budgetFault(change.changes);
   if (change.kind === "length") return lengthFault(change.lengthMs);
   if (change.kind !== "administrators") return undefined;
   if (change.administrators.length === 0)

@@ -64,6 +64,8 @@ export type CommitteeChange =
     }
   /** Epochs end by themselves after this much order time; 0 if only administrators end them. */
   | { readonly kind: "length"; readonly lengthMs: number }
+  /** The changes that one publisher can make in a commit. From protocol version 6 on. */
+  | { readonly kind: "budget"; readonly changes: number }
   /** What publishers may write from now on. An empty list of trees revokes all rights. */
   | {
       readonly kind: "grant";
@@ -167,6 +169,8 @@ export function changeValue(change: CommitteeChange): Value {
     }
     case "upgrade":
       return [12, ...upgradeFields(change)];
+    case "budget":
+      return [13, change.changes];
   }
 }
 
@@ -274,7 +278,18 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
     return importedKey === undefined ? key : { ...key, brought: importedKey };
   },
   upgradeShape,
+  (value, what) => ({
+    kind: "budget",
+    changes: natural(limits.changesMax)(fields(2)(value, what)[1], `${what}.changes`),
+  }),
 ];
+
+/** Why a commit cannot have this budget. A smaller one could not take the part of a large update and its merge. */
+export function budgetFault(changes: number): string | undefined {
+  return changes >= limits.commitChanges && changes <= limits.changesMax
+    ? undefined
+    : `the budget of a commit is ${limits.commitChanges} to ${limits.changesMax} changes`;
+}
 
 export const changeShape: Shape<CommitteeChange> = (value, what) => {
   require(Array.isArray(value) && typeof value[0] === "number", `${what} has a kind`);
@@ -345,6 +360,8 @@ function describeChange(change: CommitteeChange): string {
       return thresholdKeyText(change);
     case "upgrade":
       return `upgrade to protocol version ${change.version}, which needs smalti ${change.release} or later`;
+    case "budget":
+      return `a publisher can make ${change.changes} changes in a commit`;
     case "pardon":
       return `pardon ${change.culprit.slice(0, 16)}`;
     case "withdraw":

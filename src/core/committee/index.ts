@@ -9,6 +9,7 @@
 
 export { approve, changeApprovers, missingSignatures } from "./approve.ts";
 export {
+  budgetFault,
   type ChangeRecord,
   type CommitteeChange,
   changeRecordShape,

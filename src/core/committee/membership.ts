@@ -140,6 +140,8 @@ export interface NextEpoch {
   readonly configuration: EpochConfiguration;
   /** Its protocol version, if that changes. */
   readonly upgrade: ProtocolRelease | undefined;
+  /** The budget of its commits, if that changes. */
+  readonly commitChanges: number | undefined;
   /** Changes that wait until joining hosts are ready, or until they are possible. */
   readonly waiting: readonly PlannedChange[];
   /** Why some of them are impossible now. */
@@ -272,6 +274,7 @@ function buildNextEpoch(
   return ok({
     configuration: next,
     upgrade: draft.upgrade,
+    commitChanges: draft.commitChanges,
     waiting,
     retainedOffenders: retained,
     impossible: new Map(),
@@ -337,6 +340,7 @@ interface Draft {
   /** Whether a change chose the fault budget. Otherwise it follows from the number of writers. */
   hasExplicitBudget: boolean;
   upgrade: ProtocolRelease | undefined;
+  commitChanges?: number;
 }
 
 /** The host that a change adds to the committee, if any. */
@@ -364,6 +368,9 @@ function apply(draft: Draft, change: CommitteeChange): string | undefined {
       return undefined;
     case "length":
       draft.lengthMs = change.lengthMs;
+      return undefined;
+    case "budget":
+      draft.commitChanges = change.changes;
       return undefined;
     case "upgrade":
       if (change.version > (draft.upgrade?.version ?? 0)) draft.upgrade = change;

@@ -1,17 +1,21 @@
 import { fail, ok, type Result } from "../base/index.ts";
-import { type FaultBudget, quorumOf } from "./faults.ts";
+import type { FaultBudget } from "./faults.ts";
 import type { Algorithm, Configured } from "./protocol.ts";
 import { unknownProtocol } from "./verify-only-protocol.ts";
 
 function algorithmNamed(name: string): Algorithm {
   const configure = (parameters: unknown, budget: FaultBudget): Result<Configured> => {
     const { n, f, c, k } = budget;
-    if (n <= 3 * f || 2 * quorumOf(budget) <= n + f)
-      return fail("GENESIS_CONSENSUS", `${n} writers cannot tolerate f = ${f} and c = ${c}`);
+    // The identity covers only n and f, so nothing else may lower the quorum.
+    if (n <= 3 * f || c + k > 0)
+      return fail(
+        "GENESIS_CONSENSUS",
+        `${JSON.stringify(name)} needs 3f+1 writers to tolerate f, and c = k = 0`,
+      );
     const configured: Configured = {
       algorithm,
       parameters,
-      identity: [name, n, f, c, k, JSON.stringify(parameters ?? null)],
+      identity: [name, n, f],
       resize: () => fail("GENESIS_CONSENSUS", "this release does not support the algorithm"),
       protocolOf: () => unknownProtocol(configured),
     };

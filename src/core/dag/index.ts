@@ -36,7 +36,13 @@ export {
 } from "./commit.ts";
 export { type CommitHeaders, commitHeadersShape } from "./commit-headers.ts";
 export type { CommitRange } from "./commit-range.ts";
-export { type CommitRule, commitRule, mayStall, type RuleName } from "./commit-rule.ts";
+export {
+  type CommitRule,
+  commitRule,
+  mayStall,
+  type RuleName,
+  splitGroupRule,
+} from "./commit-rule.ts";
 export {
   type DagParameters,
   type DagSetting,

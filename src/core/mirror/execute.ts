@@ -44,7 +44,7 @@ import type { Entry } from "./tree/entry.ts";
 import { isPlainTreeName, isStagingTreeName, isTreeName } from "./tree/path.ts";
 import { type HistoryWriter, recordingHistory } from "./tree/path-history.ts";
 import { awaitsBuilders, isWitnessingStale } from "./update/builders.ts";
-import { PublishingBudget } from "./update/commit-budget.ts";
+import { listBytesMaxOf, PublishingBudget } from "./update/commit-budget.ts";
 import { PendingUpdates } from "./update/pending-updates.ts";
 import { forbiddenPath, mayApprove, mayWrite, withApproval } from "./update/policy.ts";
 import {
@@ -88,7 +88,7 @@ export class Execution {
   readonly #staging: Staging;
   /** Bound: one entry per client record of the commit (`commitBytesMax`). */
   readonly #appends: (Appended | undefined)[] = [];
-  readonly #budget = new PublishingBudget();
+  readonly #budget: PublishingBudget;
   readonly #waste: WasteBudget;
 
   constructor(
@@ -102,6 +102,7 @@ export class Execution {
     this.#batch = batch;
     this.#config = config;
     this.#ledger = ledger;
+    this.#budget = new PublishingBudget(this.#ledger.state);
     this.#waste = new WasteBudget(ledger);
     const read: NodeReader = (root) => ledger.get(stateKeys.node(root));
     this.#store = new DirectoryStore(read, (root, node) =>
@@ -330,7 +331,13 @@ export class Execution {
       return this.#ledger.ignore("NOT_PERMITTED", author);
     if (this.#pending.isKnown(update.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
     if (!this.#isPermitted(update)) return this.#pending.finish(update, "not-permitted");
+    if (this.#isTooLong(update)) return this.#pending.finish(update, "malformed");
     yield* this.#pending.accept(update, author, this.#embargoes.releasedUpdates);
+  }
+
+  /** Whether the signed size of a change list exceeds the budget. No host then fetches it. */
+  #isTooLong({ record }: SignedUpdate): boolean {
+    return record.changes.bytes > listBytesMaxOf(this.#ledger.state);
   }
 
   /** Whether only execution itself may make an update pending: an embargo releases it, or a threshold key signs it. */
@@ -402,7 +409,10 @@ export class Execution {
     if (this.#gate.isWaiting(update.id)) return;
     const changes = yield* this.#allowedChanges(update);
     if (changes === undefined || (yield* this.#gate.beginWait(update, changes))) return;
-    const applied = yield* this.#staging.apply(changes);
+    const applied = yield* this.#staging.apply(changes, (unused) => {
+      if (hasRule("commitBudget", this.#ledger.state))
+        this.#budget.refundChanges(update.record.publisher, unused);
+    });
     if (applied.kind === "conflict") {
       yield* this.#gate.onConflict(update, changes, applied.paths);
       return this.#pending.finish(update, "conflict", { conflicts: applied.paths });
@@ -444,7 +454,7 @@ export class Execution {
   *#allowedChanges(update: SignedUpdate): Executing<ChangeList | undefined> {
     if (!this.#isPermitted(update)) return this.#refuseOrDefer(update, "not-permitted");
     const { publisher, changes: list } = update.record;
-    const refusal = yield* this.#embargoes.refusal(update, this.#pending.all);
+    const refusal = yield* this.#refusalOfRecord(update);
     if (refusal !== undefined) return this.#pending.finish(update, refusal);
     if (!this.#budget.takeBytes(publisher, list.bytes)) return this.#refuseOrDefer(update, "busy");
     const encoded = yield* this.#pending.loadChanges(update);
@@ -470,6 +480,12 @@ export class Execution {
       : changes.value;
   }
 
+  /** Why an update is refused before its list is read. It may be from an embargo, or from an epoch with a larger budget. */
+  *#refusalOfRecord(update: SignedUpdate): Executing<OutcomeCode | undefined> {
+    const refusal = yield* this.#embargoes.refusal(update, this.#pending.all);
+    return refusal ?? (this.#isTooLong(update) ? "malformed" : undefined);
+  }
+
   /** Charges a list to the budget of this commit. Returns false if it refuses or defers the update instead. */
   *#charge(update: SignedUpdate, owner: UpdateRecord, list: ChangeList): Executing<boolean> {
     const weight = hasRule("chargedDirectories", this.#ledger.state)
@@ -477,7 +493,7 @@ export class Execution {
       : list.changes.length;
     const count = weight + this.#staging.mergedChangesMax(owner, list);
     if (this.#budget.takeChanges(update.record.publisher, count)) return true;
-    if (weight > limits.changesMax) this.#pending.finish(update, "malformed");
+    if (weight > this.#ledger.state.commitChanges) this.#pending.finish(update, "malformed");
     else this.#refuseOrDefer(update, "busy");
     return false;
   }

@@ -219,6 +219,7 @@ export {
   type Change,
   type ChangeList,
   changesDigest,
+  countChanges,
   decodeChanges,
   encodeChanges,
   encodingChanges,
@@ -275,6 +276,7 @@ export {
 } from "./tree/tree.ts";
 export { type WalkItem, walkChanges } from "./tree/walk-changes.ts";
 export { buildersDigest } from "./update/builders.ts";
+export { listBytesMaxOf, quotaWeightOf } from "./update/commit-budget.ts";
 export {
   type EarlyFetchRequest,
   readFetchRequest,

@@ -4,6 +4,7 @@ import {
   type Digest,
   fromHex,
   Height,
+  hasRule,
   limits,
   type PublicKey,
   protocolVersions,
@@ -103,6 +104,8 @@ export interface MirrorState {
   readonly protocol: number;
   /** The first release that supports that version, as the upgrade named it; "" if there was no upgrade. */
   readonly protocolRelease: string;
+  /** The changes that one publisher can make in a commit, and thus in one change list. */
+  readonly commitChanges: number;
   readonly height: Height;
   readonly trees: Digest | undefined;
   readonly policy: Policy;
@@ -177,9 +180,11 @@ export interface MirrorGenesis {
 
 /** The replicated state before the first batch. */
 export function genesisState({ policy, commit, timeMs, protocol }: MirrorGenesis): MirrorState {
+  const rules = { protocol: protocol ?? protocolVersions.oldest };
   return {
-    protocol: protocol ?? protocolVersions.oldest,
+    ...rules,
     protocolRelease: "",
+    commitChanges: hasRule("commitBudget", rules) ? limits.commitChanges : limits.changesMax,
     height: Height(0),
     trees: undefined,
     policy,
@@ -302,12 +307,13 @@ export function encodeState(state: MirrorState): Uint8Array {
 /** The fields that later releases added. */
 function optionalFields(state: MirrorState): readonly Value[] {
   const { membership, embargoes, thresholdKeys, signings, protocol, protocolRelease } = state;
+  const budget = state.commitChanges === limits.changesMax ? [] : [state.commitChanges];
   return withoutEmptyEnd([
     membership === emptyMembership ? null : membershipValue(membership),
     [...embargoes].map(([id, embargo]) => embargoValue(id, embargo)),
     [...thresholdKeys].map(thresholdKeyValue),
     [...signings].map(openSigningValue),
-    protocol === protocolVersions.oldest ? null : [protocol, protocolRelease],
+    protocol === protocolVersions.oldest ? null : [protocol, protocolRelease, ...budget],
     [...state.shareKeys.values()].map(shareKeysValue),
     [...state.stages].map(stageValue),
   ]);
@@ -407,11 +413,18 @@ const stateShape: Shape<MirrorState> = (value, what) => {
   };
 };
 
-const protocolShape: Shape<Pick<MirrorState, "protocol" | "protocolRelease">> = (value, what) => {
-  const [version, release] = fields(2)(value ?? [protocolVersions.oldest, ""], what);
+const protocolShape: Shape<Pick<MirrorState, "protocol" | "protocolRelease" | "commitChanges">> = (
+  value,
+  what,
+) => {
+  const [version, release, budget = limits.changesMax] = fields(2, 1)(
+    value ?? [protocolVersions.oldest, ""],
+    what,
+  );
   return {
     protocol: natural(protocolVersions.max)(version, `${what}.version`),
     protocolRelease: releaseShape(release, `${what}.release`),
+    commitChanges: natural(limits.changesMax)(budget, `${what}.commitChanges`),
   };
 };
 

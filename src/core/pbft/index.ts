@@ -22,6 +22,7 @@ export {
 } from "./agreement.ts";
 export { pbft } from "./algorithm.ts";
 export { configOf, type PbftConfig, type SignContext, type VerifyContext } from "./config.ts";
+export { conflictsAmong, decisionIn, type RawRecord, votesIn } from "./fork.ts";
 export { genesisHeader, type Header, headerOf, leaderOf, nextHeader } from "./header.ts";
 export { votingForJudges } from "./judge-only.ts";
 export {
@@ -32,6 +33,7 @@ export {
   type Status,
 } from "./messages.ts";
 export { conflictOf } from "./misbehaviour.ts";
+export { readOutline, recount } from "./outline.ts";
 export type { Certified, Proposal, ProvenRoundChange } from "./proposal.ts";
 export { actionRecord, type PbftRecord } from "./records.ts";
 export { type RequestName, readRequest, signRequest } from "./request.ts";
@@ -41,6 +43,7 @@ export {
   bytesToSign,
   certificateShape,
   guardOf,
+  isCertificateSigned,
   type SignedBallot,
   signVote,
   type Vote,

@@ -43,6 +43,8 @@ import { signersOf, Voter } from "./voter.ts";
 
 /** Longest time between two statuses, milliseconds. An idle network sends nothing else. */
 const repeatMsMax = 8000;
+/** All timers derive from the leader timeout, which the settings allow to be 0. Milliseconds. */
+const leaderTimeoutMsMin = 25;
 /** Time that live messages get to end a height which a peer has left, milliseconds. */
 const decisionGraceMs = 50;
 /** Batches whose decision a writer can send over a link. A peer that lags further fetches a range. */
@@ -75,7 +77,9 @@ export class PbftParticipant implements Consensus {
   #hasLeft: boolean;
 
   constructor(config: PbftConfig, parts: ParticipantParts) {
-    const { author: self, sign, verifier, pacing, guard, onItsWayMs = () => 0 } = parts;
+    const { author: self, sign, verifier, guard, onItsWayMs = () => 0 } = parts;
+    const leaderTimeoutMs = Math.max(leaderTimeoutMsMin, parts.pacing.leaderTimeoutMs);
+    const pacing = { ...parts.pacing, leaderTimeoutMs };
     const nonce = defined(parts.nonce, "the host has drawn a nonce");
     const restored = restore(parts.records as readonly PbftRecord[], config);
     const [outbox, peers] = [this.#outbox, this.#peers];

@@ -33,7 +33,7 @@ export type PbftRecord =
   | (LogRecord & { readonly kind: "recovery"; readonly height: number; readonly isOver: boolean });
 
 /** They differ from those of the pipelined algorithm, which the same log may have in earlier epochs. */
-const types = { request: 16, decided: 17, action: 18, recovery: 19 } as const;
+export const types = { request: 16, decided: 17, action: 18, recovery: 19 } as const;
 
 /** The log keeps a named record for as long as its height is open. No peer can fetch a record by this name. */
 const anchor = (height: number): RecordName => ({
@@ -66,7 +66,7 @@ function actionValue(action: Action): Value {
   return [vote, action.prepared && certifiedValue(action.prepared)];
 }
 
-const actionShape: Shape<Action> = (value, what) => {
+export const actionShape: Shape<Action> = (value, what) => {
   const [encoded, reason] = fields(2)(value, what);
   const vote = voteShape(encoded, `${what}.vote`);
   if (vote.phase === "round-change") return { type: vote.phase, ...roundChangeShape(value, what) };

@@ -257,7 +257,7 @@ export class Voter {
     this.#deps.outbox.guard(this.#guard);
   }
 
-  /** A vote from the log is sent again. If its sync had failed, the disk can still lose it, and the guard must show that. */
+  /** A crash may have come between the log and the guard. The votes in the log are sent now, so the guard must cover them. */
   guardRestored(): void {
     const places = this.newest.map(({ vote }) => guardOf(vote));
     if (places.some((place) => place > this.#guard)) this.#moveGuard(Math.max(...places));

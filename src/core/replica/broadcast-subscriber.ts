@@ -382,6 +382,7 @@ function subscriberState(state: MirrorState): MirrorState {
   return {
     protocol: state.protocol,
     protocolRelease: state.protocolRelease,
+    commitChanges: state.commitChanges,
     commit: state.commit,
     tsMs: state.tsMs,
     messages: state.messages,

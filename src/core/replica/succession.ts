@@ -57,6 +57,7 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
     ...withNewIndices(state, network),
     protocol: upgrade?.version ?? protocol,
     protocolRelease: upgrade?.release ?? state.protocolRelease,
+    commitChanges: (ended.ok ? ended.value.commitChanges : undefined) ?? state.commitChanges,
     membership: { ...emptyMembership, planned, proposals },
   };
 }

@@ -18,7 +18,7 @@ export { refuseUnmountedBlobs } from "./blob-volumes.ts";
 export { isAbandonedWrite } from "./disk-full.ts";
 export { DiskReserve } from "./disk-reserve.ts";
 export { flattenBlobStore, openBlobStore } from "./open-blob-store.ts";
-export { openRecordLog, segmentsAmong } from "./record-log.ts";
+export { openRecordLog, readRecordLog, segmentsAmong } from "./record-log.ts";
 export { openS3Bucket } from "./s3-bucket.ts";
 export type { S3Credentials } from "./s3-requests.ts";
 export { SeedStore } from "./seed-store.ts";

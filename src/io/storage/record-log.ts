@@ -77,6 +77,26 @@ export async function openRecordLog(options: RecordLogOptions): Promise<FileReco
   }
 }
 
+/**
+ * Yields the records of a log without changing it, so its host may be running. It ends at the first damaged record of
+ * the last segment, which may be a write in progress. Throws STORAGE_LOG_CORRUPT for any other.
+ */
+export async function* readRecordLog(directory: string): AsyncGenerator<LogRecord> {
+  const names = segmentsAmong(await nodeFiles.readdir(directory));
+  for (const name of names) {
+    const path = join(directory, name);
+    const handle = await nodeFiles.open(path, constants.O_RDONLY);
+    try {
+      const segment = { number: Number.parseInt(name, 16), path, handle };
+      yield* scanSegment(segment, 0, (await handle.stat()).size);
+    } catch (error) {
+      if (!(error instanceof StorageError) || name !== names.at(-1)) throw error;
+    } finally {
+      await handle.close();
+    }
+  }
+}
+
 /** A record log in segment files; the write-ahead log is one. Appended records are buffered until the next sync. */
 export class FileRecordLog implements RecordLog {
   readonly #options: RecordLogOptions;

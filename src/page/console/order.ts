@@ -1,4 +1,5 @@
 import type { Decision, Vertex } from "../../core/dag/index.ts";
+import { type Batches, loadBatches } from "./batches.ts";
 import { el, find, setText, tile } from "./dom.ts";
 import { drawDetail, drawOverview, slotAt } from "./drawing.ts";
 import { signedStates } from "./signed-states.ts";
@@ -8,6 +9,9 @@ import { loadVotes, type Votes } from "./votes.ts";
 
 /** The number of hosts that are asked for commits, until one returns certified ones. */
 const sourcesMax = 3;
+
+/** The number of PBFT's batches that are listed. */
+const batchesShown = 5;
 
 let votes: Votes | undefined;
 let names: readonly string[] = [];
@@ -24,21 +28,16 @@ export async function showOrder(view: NetworkView): Promise<void> {
   );
   let loaded: Votes | undefined;
   for (const { url } of sources) loaded ??= await loadVotes(url, view.trust).catch(() => undefined);
-  const [first] = sources;
-  if (first === undefined) return;
-  if (loaded === undefined) return explainWithoutVotes(view, first.url);
+  if (sources.length === 0) return;
+  if (loaded === undefined)
+    return showWithoutDag(
+      view,
+      sources.map(({ url }) => url),
+    );
   const isFirst = votes === undefined;
   const previous = votes?.decisions[Number(slider().value)];
   votes = loaded;
-  const { decided, different } = loaded;
-  setText(
-    find("#order .answer"),
-    decided === 0
-      ? "By votes. There are too few to recount yet."
-      : different === 0
-        ? `By votes. This page recounted them: all ${countText(decided, "commit")} match.`
-        : `This page recounted the votes: ${different} of ${countText(decided, "commit")} differ.`,
-  );
+  showRecount(loaded);
   setText(
     find("#order .text"),
     "In each round, every writer signs a block that refers to blocks of the previous round. Each reference is a vote. From the votes alone, every host computes the same order.",
@@ -56,6 +55,40 @@ export async function showOrder(view: NetworkView): Promise<void> {
 }
 
 const slider = (): HTMLInputElement => find<HTMLInputElement>("#votes input");
+
+function showRecount({ decided, different }: Pick<Votes, "decided" | "different">): void {
+  setText(
+    find("#order .answer"),
+    decided === 0
+      ? "By votes. There are too few to recount yet."
+      : different === 0
+        ? `By votes. This page recounted them: all ${countText(decided, "commit")} match.`
+        : `This page recounted the votes: ${different} of ${countText(decided, "commit")} differ.`,
+  );
+}
+
+async function showWithoutDag(view: NetworkView, urls: readonly string[]): Promise<void> {
+  find("#votes").hidden = true;
+  let loaded: Batches | undefined;
+  for (const url of urls) loaded ??= await loadBatches(url, view.trust).catch(() => undefined);
+  if (loaded === undefined) return explainWithoutVotes(view, urls[0] ?? "");
+  const { batches, different } = loaded;
+  showRecount({ decided: batches.length, different });
+  setText(
+    find("#order .text"),
+    `The writers take turns to propose the next commit. It is decided once ${view.trust.network.quorum} of them have voted for it twice. If a writer fails to propose, the next one takes over.`,
+  );
+  const rows = batches.slice(-batchesShown).reverse().map(describeBatch);
+  find("#states").replaceChildren(
+    ...rows.map((text) => el("li", {}, tile("right"), el("div", {}, text))),
+  );
+}
+
+function describeBatch({ header, certificate }: Batches["batches"][number]): string {
+  const voters = certificate.signatures.map(({ author }) => author).sort((a, b) => a - b);
+  const failed = header.round === 0 ? "" : ` after ${countText(header.round, "failed round")}`;
+  return `Commit ${header.index}: proposed by ${names[header.proposer]}${failed}, and voted for by ${joinNames(voters.map((author) => names[author] ?? ""))}.`;
+}
 
 /** An algorithm with a primary has no DAG votes to show, so this lists the signers instead. */
 async function explainWithoutVotes({ trust }: NetworkView, url: string): Promise<void> {

@@ -60,6 +60,7 @@ test("an update submitted while the epoch ends is refused; later it is ordered o
     takedowns: noTakedowns,
     renewLease: () => undefined,
     currentFiles: () => () => undefined,
+    budget: () => initialState(network),
   };
   const service = new UploadService(verifier, () => parts);
   const opened = await service.open(update.wire);
@@ -91,6 +92,7 @@ test("the content of an update in the order is taken, although a new update woul
     takedowns: noTakedowns,
     renewLease: () => undefined,
     currentFiles: () => () => undefined,
+    budget: () => initialState(network),
   };
   const service = new UploadService(verifier, () => parts);
   assert.equal((await service.open(update.wire)).ok, false);
@@ -116,6 +118,7 @@ test("an abandoned upload gives up its content only when space is short", async 
     takedowns: noTakedowns,
     renewLease: () => undefined,
     currentFiles: () => () => undefined,
+    budget: () => initialState(network),
   }));
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);

@@ -1,7 +1,12 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { algorithms, formatGenesis, parseGenesis } from "../../../src/app/shared/genesis/index.ts";
+import {
+  algorithms,
+  formatGenesis,
+  parseGenesis,
+  parseHostGenesis,
+} from "../../../src/app/shared/genesis/index.ts";
 import { type Genesis, networkOf } from "../../../src/core/committee/index.ts";
 import { dagConfigOf } from "../../../src/core/dag/index.ts";
 import { sequencer } from "../../support/consensus/sequencer.ts";
@@ -99,15 +104,20 @@ test("a network of the dag still tells its commit rule and leaders per round", (
   assert.deepEqual(written, { version: 2, ...genesis }, "the file has no second account of them");
 });
 
-test("a network without a commit rule says what to read instead", () => {
+test("a program that reads the commit rule of a pbft network gets one with the same quorum", () => {
   const consensus = { algorithm: "pbft", parameters: {} };
   const network = parseGenesis(formatGenesis({ ...genesis, consensus }), "genesis.json");
-  for (const read of [
-    () => network.rule,
-    () => network.leadersPerRound,
-    () => network.genesis.rule,
-    () => network.genesis.leadersPerRound,
-  ])
-    assert.throws(read, { code: "GENESIS_CONSENSUS", message: /faults and consensus/ });
-  assert.deepEqual({ ...network }.faults, genesis.faults, "copying reads none of them");
+  assert.deepEqual([network.rule.parentQuorum, network.leadersPerRound], [network.quorum, 1]);
+  assert.deepEqual(network.genesis.rule, { name: "three", budget: genesis.faults });
+});
+
+test("a client accepts an algorithm of a later release, and a host refuses it", () => {
+  const consensus = { algorithm: "later", parameters: { any: 1 } };
+  const text = formatGenesis({ ...genesis, consensus });
+  const network = parseGenesis(text, "genesis.json");
+  assert.equal(network.quorum, genesis.faults.n - genesis.faults.f);
+  assert.throws(() => network.consensus.genesisDigest, { code: "UPGRADE_REQUIRED" });
+  assert.throws(() => parseHostGenesis(text, "genesis.json"), { code: "GENESIS_CONSENSUS" });
+  const unsafe = formatGenesis({ ...genesis, consensus, faults: { ...genesis.faults, c: 2 } });
+  assert.throws(() => parseGenesis(unsafe, "genesis.json"), { code: "GENESIS_CONSENSUS" });
 });

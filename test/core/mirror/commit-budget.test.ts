@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { limits } from "../../../src/core/base/index.ts";
 import type { Signer } from "../../../src/core/crypto/index.ts";
+import { decodeState, encodeState, genesisState } from "../../../src/core/mirror/index.ts";
 import { PublishingBudget } from "../../../src/core/mirror/update/commit-budget.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
-import { held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
+import { group, held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
 
 describe("what one commit may publish", () => {
   const [admin, alice, bob] = [fakeSigner("admin"), fakeSigner("alice"), fakeSigner("bob")];
@@ -49,8 +50,57 @@ describe("what one commit may publish", () => {
     }
   });
 
+  /** A replica with the rules and the budget of a new network. */
+  function newReplica(): Replica {
+    const replica = new Replica(admin, [alice]);
+    const { protocol, commitChanges } = genesisState({
+      ...replica.state,
+      commit: group,
+      timeMs: 0,
+      protocol: 6,
+    });
+    replica.state = { ...replica.state, protocol, commitChanges };
+    return replica;
+  }
+
+  test("a new network refuses a longer list by its signed size, so that no host fetches it", () => {
+    const replica = newReplica();
+    const tooLong = 27_000_000;
+    replica.run([update(replica, alice, [put("a", "1")], { tooLong }).message]);
+    assert.deepEqual(replica.outcomes(), ["malformed"]);
+    assert.ok(replica.events.every(({ type }) => type !== "accepted"));
+  });
+
+  test("a list beyond the budget is malformed, and one beyond what is left of it is busy", () => {
+    const replica = newReplica();
+    assert.equal(replica.state.commitChanges, 100_000);
+    replica.state = { ...replica.state, commitChanges: 3 };
+    const all = [
+      ["a", "b", "c", "d"],
+      ["e", "f"],
+      ["g", "h"],
+    ].map((paths) =>
+      update(
+        replica,
+        alice,
+        paths.map((path) => put(path, "1")),
+      ),
+    );
+    const ids = all.map(({ id }) => id);
+    replica.run([
+      ...all.map(({ message }) => message),
+      ...[0, 1, 2].map((author) => held(author, ...ids)),
+    ]);
+    assert.deepEqual(replica.outcomes(), ["malformed", "published", "busy"]);
+  });
+
+  test("the budget survives a restart", () => {
+    const decoded = decodeState(encodeState(newReplica().state));
+    assert.equal(decoded.ok && decoded.value.commitChanges, 100_000);
+  });
+
   test("the number of changes is bounded, not only the bytes", () => {
-    const budget = new PublishingBudget();
+    const budget = new PublishingBudget({ commitChanges: limits.changesMax });
     assert.ok(budget.takeChanges(alice.publicKey, limits.changesMax));
     assert.ok(!budget.takeChanges(alice.publicKey, 1));
     assert.ok(budget.takeChanges(bob.publicKey, limits.changesMax));

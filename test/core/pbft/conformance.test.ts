@@ -9,5 +9,8 @@ for (const [n, f] of [
   [3, 0],
 ] as const)
   describe(`${n} writers`, () => {
-    conformance({ algorithm, parameters: {}, faults: { n, f, c: 0, k: 0 } }, { isCrashSafe: true });
+    conformance(
+      { algorithm, parameters: {}, protocol: 6, faults: { n, f, c: 0, k: 0 } },
+      { isCrashSafe: true },
+    );
   });

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import type { EvidenceRow } from "../../../src/app/shared/api/index.ts";
 import { blockFromWire } from "../../../src/core/dag/index.ts";
+import { votesIn } from "../../../src/core/pbft/index.ts";
 import type { HostProcess, Net } from "../hosts/net.ts";
 
 const headBytes = 9;
@@ -50,7 +51,24 @@ export function recordsOf(content: Buffer): { readonly type: number; readonly by
   return records;
 }
 
-/** Counts the blocks in the logs of all hosts, and lists the rounds for which a writer signed two. */
+/** The block or the votes in a record, each with the slot for which a writer signs only one. */
+function statementsIn(record: {
+  readonly type: number;
+  readonly bytes: Buffer;
+}): readonly (readonly [slot: string, digest: string])[] {
+  const block = record.type === blockType ? blockFromWire(record.bytes) : undefined;
+  if (block?.ok === true) {
+    const { author, round, digest } = block.value.ref;
+    return [[`writer ${author} round ${round}`, digest]];
+  }
+  return votesIn(record).flatMap((vote) =>
+    vote.phase === "round-change"
+      ? []
+      : [[`writer ${vote.author} height ${vote.height} round ${vote.round}`, vote.digest] as const],
+  );
+}
+
+/** Counts the blocks or votes in the logs of all hosts, and lists the rounds for which a writer signed two. */
 export async function signedBlocks(
   net: Net,
   more: readonly string[] = [],
@@ -59,13 +77,8 @@ export async function signedBlocks(
   const files = [...more];
   for (const { host } of net.hosts.values()) files.push(...(await logFiles(host.home)));
   for (const file of files) {
-    for (const { type, bytes } of recordsOf(await readFile(file))) {
-      const block = type === blockType ? blockFromWire(bytes) : undefined;
-      if (block?.ok !== true) continue;
-      const { author, round, digest } = block.value.ref;
-      const slot = `writer ${author} round ${round}`;
+    for (const [slot, digest] of recordsOf(await readFile(file)).flatMap(statementsIn))
       slots.set(slot, (slots.get(slot) ?? new Set()).add(digest));
-    }
   }
   const twins = [...slots].filter(([, digests]) => digests.size > 1).map(([slot]) => slot);
   return { blocks: slots.size, twins };

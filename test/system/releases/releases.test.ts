@@ -33,7 +33,7 @@ const expected: Readonly<Record<string, unknown>> = {
     checked: true,
     register: "value",
     messages: ["once"],
-    network: [1, "dag", 0],
+    network: [1, "pbft", 0],
   },
   e2358df: { messages: ["one", "two"], isSigned: true, isProven: false },
   b51a3d6b: {

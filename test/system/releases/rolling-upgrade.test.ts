@@ -79,6 +79,23 @@ async function assertDownloads(
   assert.equal(stdout, text, `client.py: ${stderr}`);
 }
 
+/** Checks that each released client publishes to the network whose keys are in `home`, and that all get the last update. */
+async function assertPublishes(
+  home: string,
+  source: Record<"genesis" | "server", string>,
+): Promise<void> {
+  for (const commit of commits) {
+    const tree = await mkdtemp(join(home, "tree-"));
+    await writeFile(join(tree, "text"), commit);
+    const { code, stderr } = await smalti(["publish", tree, "files"], {
+      home,
+      program: release(commit).main,
+    });
+    assert.equal(code, 0, `${commit}: ${stderr}`);
+  }
+  await assertDownloads(source, commits.at(-1) ?? "");
+}
+
 /** Runs a command that must succeed. Returns its output. */
 type Commands = (...args: readonly string[]) => Promise<string>;
 
@@ -310,18 +327,22 @@ describe("a living network of release c91f04a4", () => {
     await assertCatchesUp();
   });
 
-  test("reaches the newest protocol version with its key and its embargo", async () => {
+  test("switches to pbft and the newest protocol version, with its key and its embargo", async () => {
     await move(main, ["w3", "r0"]);
-    if (protocolVersions.newest > 5) {
-      await net.must("epoch", "upgrade");
-      await net.must("epoch", "end");
-      await untilReshared(net, ++epoch);
-    }
+    await net.must("epoch", "switch");
+    await untilReshared(net, ++epoch);
     await untilProtocol(net, protocolVersions.newest);
     await assertSigns(net, key, "after the upgrade\n");
     await assertOpens(net, embargo);
     assert.equal(await commandsOf(net, "c91f04a4")("cat", "later/text"), "not yet");
     await noEvidence(net);
+  });
+
+  test("then takes an update from each released client, and serves it to all of them", async () => {
+    await assertPublishes(net.directory, {
+      genesis: net.testnet.genesisFile,
+      server: net.host("w0").http,
+    });
   });
 });
 
@@ -484,7 +505,7 @@ test("an upgrade that lacks a signature changes nothing for a released reader", 
   assert.ok(reader.isRunning, reader.log);
 });
 
-describe("released clients download from a new network, in its first epoch and in the next", () => {
+describe("released clients download from a new network in two epochs, and publish to it", () => {
   let work: string;
   const run = async (...args: readonly string[]): Promise<string> => {
     const { code, stdout, stderr } = await smalti(args, { cwd: work, home: join(work, "net") });
@@ -510,6 +531,7 @@ describe("released clients download from a new network, in its first epoch and i
         await assertDownloads({ genesis, server: http }, text);
         if (text === "first") await run("epoch", "end", ...on);
       }
+      await assertPublishes(directory, { genesis, server: http });
     } finally {
       await host.end();
     }

@@ -173,6 +173,22 @@ describe("a writer that lost what it had signed", () => {
     await absent?.start();
   });
 
+  test("two writers that lose their disks at once recover with the other two", async () => {
+    const lost = net.writers.slice(2);
+    await Promise.all(lost.map((writer) => writer.end("SIGKILL")));
+    for (const writer of lost) await rm(dataOf(writer), { recursive: true });
+    await Promise.all(lost.map((writer) => writer.start()));
+    for (const writer of lost)
+      await until(
+        async () => (await writer.tryStatus())?.isSigning === true,
+        40_000,
+        "it signs again",
+      );
+    await takesPart();
+    await checkHistory(net, loads);
+    await noEvidence(net);
+  });
+
   test("in an idle network, a recovered writer can append by itself", async () => {
     await victim.end("SIGKILL");
     await rm(dataOf(victim), { recursive: true });

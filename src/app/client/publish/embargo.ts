@@ -34,6 +34,7 @@ import {
   toLocalTreeError,
 } from "../local/index.ts";
 import { MirrorClient, newestHeadIfAny, requestQuorum } from "../verify/index.ts";
+import { refuseBeyondBudget } from "./commit-budget.ts";
 import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { publishChanges } from "./publish.ts";
@@ -185,6 +186,8 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
   const baseHeight = plan.baseHeight || (await newestHeight(trust, options.writers));
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
   const { release, removal, all, read } = planPlaintext(options, sealedTree);
+  // The writers learn the size of the release only when it is due.
+  await refuseBeyondBudget(options, { changes: plan.changes, bytes: release.list.length });
   const embargo = newEmbargo(randomBytes);
   await writeParts(options.directory, encryptEmbargo(embargo.contentKey, all, read));
   const local = await scanDirectory(options.directory);

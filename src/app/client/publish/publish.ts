@@ -19,6 +19,7 @@ import type { Trust } from "../../../core/proof/index.ts";
 import { call, changePolicyEndpoint } from "../../shared/api/index.ts";
 import { filesByDigest, type LocalLeaf } from "../local/index.ts";
 import { asEpochTrust, sortByResponsiveness } from "../verify/index.ts";
+import { refuseBeyondBudget } from "./commit-budget.ts";
 import { findChanged, suggestsChange } from "./find-changed.ts";
 import { fetchProtocol } from "./network-protocol.ts";
 import type { Plan } from "./plan.ts";
@@ -75,6 +76,7 @@ export async function publishChanges(options: {
   const trust = asEpochTrust(options.trust);
   await refuseSecretFiles(plan.changes, options.local, options);
   const changes = encodeChanges(plan);
+  await refuseBeyondBudget(options, { changes: plan.changes, bytes: changes.length });
   const update = signChanges(changes, options);
   const progress = new UploadProgress(options.onProgress);
   const sizes = sizesOf(plan.changes);

@@ -25,11 +25,14 @@ export interface PlannedChange extends Change {
 
 /**
  * The most that one part holds. Mirrors share the content of lists up to that length with one another, and the writers
- * fetch that much content well within `limits.pendingUpdateMs`.
+ * fetch that much content well within `limits.pendingUpdateMs`. With a merge, it fits the smallest budget of a commit.
  */
-const partLimits = { listBytes: 1024 * 1024, contentBytes: 16 * 1024 ** 3 };
+const partLimits = {
+  changes: limits.commitChanges - limits.stageMergeChangesMax,
+  listBytes: 1024 * 1024,
+  contentBytes: 16 * 1024 ** 3,
+};
 
-/** A part of this length stays within `limits.changesMax`, also together with the changes of a merge. */
 const partBytesMax = 4 * 1024 * 1024;
 
 /** The options of {@link publishStream}. */
@@ -109,7 +112,8 @@ class Batch {
   hasRoomFor(change: Change, listBytesMax: number): boolean {
     return (
       this.changes.length === 0 ||
-      (this.listBytes + encodedBytesMax(change) <= listBytesMax &&
+      (this.changes.length < partLimits.changes &&
+        this.listBytes + encodedBytesMax(change) <= listBytesMax &&
         this.#contentBytes + contentBytes(change) <= partLimits.contentBytes)
     );
   }

@@ -21,10 +21,14 @@ export class ProtocolAnnouncer {
 }
 
 /** Returns the protocol versions that a host reports in its status and its epoch report. */
-export function protocolStatus({ protocol, membership }: MirrorState): ProtocolStatus {
+export function protocolStatus({
+  protocol,
+  membership,
+  commitChanges,
+}: MirrorState): ProtocolStatus {
   const upgrades = membership.planned.flatMap(({ change }) =>
     change.kind === "upgrade" ? [change.version] : [],
   );
   const planned = upgrades.length === 0 ? undefined : Math.max(...upgrades);
-  return { version: protocol, supported: protocolVersions.newest, planned };
+  return { version: protocol, supported: protocolVersions.newest, planned, commitChanges };
 }

@@ -10,6 +10,9 @@ const idleMs = 60_000;
 /** A new list of at least `memoryBytes` evicts other such lists that have been unused for `idleMs`. */
 const large = { memoryBytes: 4 * 1024 * 1024, idleMs: 3000 };
 
+/** Several parts of a large update must fit, however small the budget of a commit is. */
+const weightMax = 4;
+
 /** Longer blobs are decoded one after the other, bytes. */
 const unqueuedBytesMax = 1024 * 1024;
 /** Stands in the cache for a blob that has failed to decode. */
@@ -31,15 +34,7 @@ function shared<T>(
  */
 export class ChangeLists {
   readonly #blobs: BlobStore;
-  readonly #cached = new LRUCache<Digest, EncodedChanges>({
-    // The longest list always fits.
-    maxSize: limits.changeListBytesMax + 64 * 1024 * 1024,
-    sizeCalculation: ({ memoryBytes }) => memoryBytes,
-    ttl: idleMs,
-    ttlAutopurge: true,
-    updateAgeOnGet: true,
-  });
-
+  readonly #cached: LRUCache<Digest, EncodedChanges>;
   /** Reads in progress, which all their callers share. Bound: one per stored blob. */
   readonly #reading = new Map<Digest, Promise<EncodedChanges>>();
   /** The same for decodings. Bound: one per stored blob. */
@@ -47,8 +42,18 @@ export class ChangeLists {
   /** Anybody can have a large blob decoded, so only one is in memory for that at a time. */
   readonly #largeDecodings = new Limiter(1, Number.POSITIVE_INFINITY);
 
-  constructor(blobs: BlobStore) {
+  /** `weight`: see `quotaWeightOf`. */
+  constructor(blobs: BlobStore, weight = 1) {
+    const longestBytes = limits.changeListBytesMax / Math.min(weightMax, weight);
     this.#blobs = blobs;
+    this.#cached = new LRUCache({
+      maxSize: Math.ceil(1.25 * longestBytes),
+      // Every list fits, also one from an epoch with a larger budget.
+      sizeCalculation: ({ memoryBytes }) => Math.min(memoryBytes, Math.floor(longestBytes)),
+      ttl: idleMs,
+      ttlAutopurge: true,
+      updateAgeOnGet: true,
+    });
   }
 
   /** Returns a list only if it is cached. Execution uses this method because it is synchronous. */

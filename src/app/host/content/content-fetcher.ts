@@ -77,11 +77,11 @@ export class ContentFetcher {
   /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
   readonly chunked: ChunkedDownloads;
 
-  constructor(deps: FetcherDeps & { readonly copies?: CopySource }) {
+  constructor(deps: FetcherDeps & { readonly copies?: CopySource; readonly quotaWeight?: number }) {
     this.copies = deps.copies;
     this.#blobs = deps.blobs;
     this.#fetcher = new BlobFetcher(deps);
-    this.lists = new ChangeLists(deps.blobs);
+    this.lists = new ChangeLists(deps.blobs, deps.quotaWeight);
     this.incoming = new IncomingRelays(deps.blobs, deps.sources);
     this.chunked = this.#fetcher.chunked;
   }

@@ -307,7 +307,15 @@ const publishingFeature: Feature<PublishingServices> = {
     const mirrors = (tree: string): boolean =>
       writer !== undefined || content.retainer.holding.has(tree, "");
     const currentFiles: RelayDeps["currentFiles"] = () => content.fileLookup(role.state.trees);
-    const deps = { ...storage, role, blobs, lists, incoming, currentFiles };
+    const deps = {
+      ...storage,
+      role,
+      blobs,
+      lists,
+      incoming,
+      currentFiles,
+      budget: () => role.state,
+    };
     const { signer } = use(signingFeature);
     return {
       uploads: writer && uploads,

@@ -99,6 +99,7 @@ class Host {
         intake,
         lists,
         takedowns: storage.takedowns,
+        budget: () => role.state,
         currentFiles: () => storage.content.fileLookup(role.state.trees),
         renewLease: (update) =>
           new UploadLeases(store.state, storage.archive).renew(update, Date.now()),

@@ -5,6 +5,7 @@ import {
   type ChangeList,
   isStagingTreeName,
   type MirrorState,
+  quotaWeightOf,
   readUpdate,
   type SignedUpdate,
   type UpdateRecord,
@@ -82,7 +83,9 @@ export class HeldUpdates {
     const { publisher, changes } = record;
     // The publisher claims the size. It counts as at least one, because a queue of size 0 would count as idle.
     await this.#queue
-      .run(publisher, changes.bytes + 1, () => this.#fetchAndVote(update, author, voteId))
+      .run(publisher, changes.bytes * quotaWeightOf(this.#deps.state()) + 1, () =>
+        this.#fetchAndVote(update, author, voteId),
+      )
       .finally(() => this.#fetching.delete(voteId));
   }
 

@@ -1,5 +1,12 @@
 import { type Fault, fail, type PublicKey, type Result } from "../../../core/base/index.ts";
-import { hourMs, hourOf, type MirrorState, mayWrite, quotaOf } from "../../../core/mirror/index.ts";
+import {
+  hourMs,
+  hourOf,
+  listBytesMaxOf,
+  type MirrorState,
+  mayWrite,
+  quotaOf,
+} from "../../../core/mirror/index.ts";
 
 /** The parts of a writer that decide whether it accepts content from a publisher. */
 export interface RefusingWriter {
@@ -25,6 +32,18 @@ export function publisherRefusal(
       `this publisher has used up its ${quota} updates for the hour that began at ${new Date(state.quotaUsage.hour * hourMs).toISOString()}; try again in the next hour, or ask an administrator for more: smalti publisher grant KEY TREE --per-hour COUNT`,
     );
   return undefined;
+}
+
+/** The fault TOO_LARGE, if a change list has more bytes or changes than one publisher may put into a commit. */
+export function budgetRefusal(
+  state: Pick<MirrorState, "commitChanges">,
+  { bytes = 0, changes = 0 }: { readonly bytes?: number; readonly changes?: number },
+): Result<never> | undefined {
+  if (bytes <= listBytesMaxOf(state) && changes <= state.commitChanges) return undefined;
+  return fail(
+    "TOO_LARGE",
+    `a change list of this network can have ${state.commitChanges} changes or directories, and ${listBytesMaxOf(state)} bytes; publish fewer paths at once, or ask an administrator to run: smalti epoch budget CHANGES`,
+  );
 }
 
 /**

@@ -12,7 +12,9 @@ import {
   blobsOf,
   type ChangeList,
   type ChangesRef,
+  countChanges,
   EncodedChanges,
+  type MirrorState,
   weighingChanges,
 } from "../../../core/mirror/index.ts";
 import { type BlobStore, DiskFullError, StorageError } from "../../../io/ports/index.ts";
@@ -26,6 +28,7 @@ import {
   type TakedownFilter,
 } from "../content/index.ts";
 import { findFile } from "./find-file.ts";
+import { budgetRefusal } from "./publisher-refusal.ts";
 
 /** Turns errors in a publisher's bytes into faults. Rethrows storage errors, except for a full disk. */
 export async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
@@ -65,6 +68,8 @@ export async function admitChanges(
   bytes: Uint8Array,
   deps: AdmissionDeps & { readonly lists: Pick<ChangeLists, "add"> },
 ): Promise<Result<ReadonlyMap<Digest, number>>> {
+  const tooMany = budgetRefusal(deps.budget(), { changes: countChanges(bytes) });
+  if (tooMany !== undefined) return tooMany;
   const list = new EncodedChanges(bytes);
   const decoded = await runInSlices(list.read());
   if (!decoded.ok) return decoded;
@@ -84,20 +89,18 @@ export async function admitChanges(
 export interface AdmissionDeps {
   readonly blobs: BlobStore;
   readonly takedowns: TakedownFilter;
+  readonly budget: () => Pick<MirrorState, "commitChanges">;
   /** Finds files in the newest trees. */
   readonly currentFiles: () => PreviousDigest;
 }
 
-/** Why this host does not take the content of a list. Error codes: TOO_DENSE, TAKEN_DOWN, DISK_FULL. */
+/** Why this host does not take the content of a list. Error codes: TOO_LARGE, TAKEN_DOWN, DISK_FULL. */
 export async function contentRefusal(
   list: ChangeList,
-  { blobs, takedowns, currentFiles }: AdmissionDeps,
+  { blobs, takedowns, currentFiles, budget }: AdmissionDeps,
 ): Promise<Result<never> | undefined> {
-  if ((await runInSlices(weighingChanges(list))) > limits.changesMax)
-    return fail(
-      "TOO_DENSE",
-      `the list changes more than ${limits.changesMax} directories; publish fewer at once`,
-    );
+  const tooMany = budgetRefusal(budget(), { changes: await runInSlices(weighingChanges(list)) });
+  if (tooMany !== undefined) return tooMany;
   const takenDown = await takedownRefusal(list, takedowns);
   if (takenDown !== undefined) return takenDown;
   const mayBeDelta = (): ((digest: Digest) => boolean) => {

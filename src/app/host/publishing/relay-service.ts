@@ -12,6 +12,7 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   type EarlyFetchRequest,
   type MirrorState,
+  quotaWeightOf,
   readFetchRequest,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
@@ -27,7 +28,7 @@ import {
 import type { ChangeLists, IncomingRelays } from "../content/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { Arrivals } from "./arrivals.ts";
-import { publisherRefusal } from "./publisher-refusal.ts";
+import { budgetRefusal, publisherRefusal } from "./publisher-refusal.ts";
 import {
   type AdmissionDeps,
   admitChanges,
@@ -182,7 +183,11 @@ export class RelayService implements Service {
     if (Math.abs(Date.now() - atMs) > validMs)
       return fail("BAD_REQUEST", "the ticket is over five minutes old, or a clock is wrong");
     const host = { state: role.state, submitFault: undefined };
-    return publisherRefusal(host, ticket.value) ?? ok({ ...ticket.value, wire });
+    return (
+      publisherRefusal(host, ticket.value) ??
+      budgetRefusal(role.state, { bytes: ticket.value.size }) ??
+      ok({ ...ticket.value, wire })
+    );
   }
 
   #refusal({ tree, digest }: Ticket): Result<never> | undefined {
@@ -244,7 +249,8 @@ export class RelayService implements Service {
     const { stream, first, relay } = from;
     if (first.digest !== digest || first.size !== size || first.start > 0)
       return fail("NOT_NAMED", "the first item is not the change list that the ticket names");
-    if (!this.#listBytes.reserve(publisher, size))
+    const amount = size * quotaWeightOf(this.#deps.budget());
+    if (!this.#listBytes.reserve(publisher, amount))
       return fail("BUSY", "this host is receiving too many change lists");
     async function* content(): AsyncGenerator<Uint8Array> {
       for await (const piece of stream.copies(size)) {
@@ -259,7 +265,7 @@ export class RelayService implements Service {
         admitChanges({ digest, tree }, bytes.value, this.#deps),
       );
     } finally {
-      this.#listBytes.release(publisher, size);
+      this.#listBytes.release(publisher, amount);
     }
   }
 

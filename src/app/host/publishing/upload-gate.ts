@@ -7,6 +7,8 @@ type Blobs = NonNullable<OpenUpload["blobs"]>;
 
 /** The memory of one entry in the blobs of an upload, and the least that a transfer takes. */
 const memoryBytes = { entry: 128, transferMin: 256 * 1024 };
+/** The buffers of an ordinary upload must fit, however small the budget of a commit is. */
+const weightMax = 4;
 const scansAtOnce = 4;
 /** Bound: it stays empty. */
 const noBlobs: Blobs = new Map();
@@ -21,6 +23,7 @@ function bufferBytes(blobs: Blobs): number {
 /** Admits the work of all upload routes, and charges it to the publisher until it ends, even if the client has left. */
 export class UploadGate {
   readonly #isPublic: (update: SignedUpdate) => boolean;
+  readonly #weight: () => number;
   readonly #memory = new Quota<string>({
     own: limits.uploadMemoryBytesMax,
     all: 3 * limits.uploadMemoryBytesMax,
@@ -28,10 +31,14 @@ export class UploadGate {
   readonly #splices = new Quota<string>({ own: 8, all: 32 });
   readonly #scans = new FairLimiter(scansAtOnce);
   /** The transfers that keep the blobs of an upload in memory, and who pays for those. Bound: `#memory`. */
-  readonly #holders = new Map<Blobs, { readonly payer: string; count: number }>();
+  readonly #holders = new Map<
+    Blobs,
+    { readonly payer: string; readonly bytes: number; count: number }
+  >();
 
-  /** Anybody can replay a record that `isPublic`, so all those share one account. */
-  constructor(isPublic: (update: SignedUpdate) => boolean) {
+  /** Anybody can replay a record that `isPublic`, so all those share one account. `weight`: see `quotaWeightOf`. */
+  constructor(isPublic: (update: SignedUpdate) => boolean, weight: () => number = () => 1) {
+    this.#weight = weight;
     this.#isPublic = isPublic;
   }
 
@@ -59,9 +66,14 @@ export class UploadGate {
   async transfer<T>(upload: OpenUpload, work: () => Promise<Result<T>>): Promise<Result<T>> {
     const { blobs = noBlobs, update } = upload;
     const payer = this.payerOf(update);
-    const holder = this.#holders.get(blobs) ?? { payer, count: 0 };
-    const [ownBytes, sharedBytes] = [bufferBytes(blobs), blobs.size * memoryBytes.entry];
-    if (!this.#memory.reserve(payer, ownBytes + (holder.count === 0 ? sharedBytes : 0)))
+    const weight = Math.min(weightMax, this.#weight());
+    const holder = this.#holders.get(blobs) ?? {
+      payer,
+      bytes: weight * blobs.size * memoryBytes.entry,
+      count: 0,
+    };
+    const ownBytes = weight * bufferBytes(blobs);
+    if (!this.#memory.reserve(payer, ownBytes + (holder.count === 0 ? holder.bytes : 0)))
       return fail("BUSY", "this writer is receiving too many uploads; retry later");
     this.#holders.set(blobs, holder);
     holder.count++;
@@ -74,7 +86,7 @@ export class UploadGate {
       this.#memory.release(payer, ownBytes);
       if (--holder.count === 0) {
         this.#holders.delete(blobs);
-        this.#memory.release(holder.payer, sharedBytes);
+        this.#memory.release(holder.payer, holder.bytes);
       }
     }
   }

@@ -27,18 +27,17 @@ const blobsPerSlot = 16_384;
 
 type SlotUser = Pick<OpenUpload, "update"> & { readonly blobs?: OpenUpload["blobs"] };
 
-function slotCount({ blobs }: SlotUser): number {
-  return 1 + Math.floor((blobs?.size ?? 0) / blobsPerSlot);
-}
-
 /**
  * Frees a slot for an update. The publisher with the most slots loses its open uploads, least recently used first.
- * Returns false if all slots belong to updates that wait to be ordered.
+ * Returns false if all slots belong to updates that wait to be ordered. A blob counts `weight` times.
  */
 export function freeUploadSlot(
   open: Map<Digest, SlotUser>,
   ordered: ReadonlyMap<Digest, SlotUser>,
+  weight = 1,
 ): boolean {
+  const slotCount = ({ blobs }: SlotUser): number =>
+    1 + Math.floor((weight * (blobs?.size ?? 0)) / blobsPerSlot);
   const slots = new Map<PublicKey, number>();
   let total = 0;
   for (const upload of [...open.values(), ...ordered.values()]) {

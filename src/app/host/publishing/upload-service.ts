@@ -14,6 +14,7 @@ import {
   embargoRefusal,
   messageKinds,
   type OutcomeCode,
+  quotaWeightOf,
   readPolicy,
   readUpdate,
   type SignedUpdate,
@@ -23,7 +24,7 @@ import { groupsOf } from "../../../core/split/index.ts";
 import type { BlobStore, Splice } from "../../../io/ports/index.ts";
 import { Quota, runInSlices } from "../../shared/async/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
-import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
+import { budgetRefusal, publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 import { receiveBlobs } from "./receive-blobs.ts";
 import {
   type AdmissionDeps,
@@ -67,7 +68,10 @@ export interface UploadDeps extends AdmissionDeps {
  * updates.
  */
 export class UploadService {
-  readonly gate: UploadGate = new UploadGate(({ id }) => this.#isOrdered(id));
+  readonly gate: UploadGate = new UploadGate(
+    ({ id }) => this.#isOrdered(id),
+    () => this.#weight,
+  );
   readonly #verifier: Verifier;
   readonly #currentDeps: () => UploadDeps;
   /**
@@ -100,6 +104,10 @@ export class UploadService {
     return this.#currentDeps().writer;
   }
 
+  get #weight(): number {
+    return quotaWeightOf(this.#writer.state);
+  }
+
   get #lists(): ChangeLists {
     return this.#currentDeps().lists;
   }
@@ -125,7 +133,7 @@ export class UploadService {
   async #openPermitted(update: SignedUpdate): ReturnType<UploadService["open"]> {
     const { id, record } = update;
     this.#forgetOrdered();
-    if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted))
+    if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted, this.#weight))
       return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
     // Running requests hold the object of an upload that is open already.
     const known = this.#open.get(id) ?? { update, blobs: undefined, transfers: 0 };
@@ -143,7 +151,7 @@ export class UploadService {
       upload,
       upload.blobs ?? this.#sharedBlobs(record) ?? (await this.#blobsOfStoredList(record)),
     );
-    freeUploadSlot(this.#open, this.#submitted);
+    freeUploadSlot(this.#open, this.#submitted, this.#weight);
     return ok({ id, state: upload.blobs === undefined ? "needs-changes" : "open" });
   }
 
@@ -173,7 +181,8 @@ export class UploadService {
 
   /** Returns why this writer refuses the update now; `undefined` if it accepts it. */
   #refusal(record: UpdateRecord): Result<never> | undefined {
-    const refusal = publisherRefusal(this.#writer, record);
+    const refusal =
+      publisherRefusal(this.#writer, record) ?? budgetRefusal(this.#writer.state, record.changes);
     if (refusal !== undefined) return refusal;
     const fault = this.#embargoFault(record);
     if (fault !== undefined) return fail(...fault);
@@ -243,7 +252,8 @@ export class UploadService {
     if (!upload.ok) return upload;
     const { changes } = upload.value.update.record;
     const payer = this.gate.payerOf(upload.value.update);
-    if (!this.#listQuota.reserve(payer, changes.bytes))
+    const amount = changes.bytes * this.#weight;
+    if (!this.#listQuota.reserve(payer, amount))
       return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
       const bytes = await this.gate.transfer(upload.value, () => receiveChanges(changes, content));
@@ -256,7 +266,7 @@ export class UploadService {
         });
       return await upload.value.admission;
     } finally {
-      this.#listQuota.release(payer, changes.bytes);
+      this.#listQuota.release(payer, amount);
     }
   }
 
@@ -271,7 +281,7 @@ export class UploadService {
       await this.#learnBlobs(upload, upload.blobs ?? sizes.value);
     }
     this.#currentDeps().renewLease(upload.update);
-    freeUploadSlot(this.#open, this.#submitted);
+    freeUploadSlot(this.#open, this.#submitted, this.#weight);
     // A notice may have been executed while the list was being stored.
     return (await this.#refuseTakenDown(upload)) ?? ok({ blobs: upload.blobs?.size ?? 0 });
   }

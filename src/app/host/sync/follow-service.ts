@@ -46,7 +46,7 @@ export class FollowService {
       return fail("HISTORY_GONE", "this host no longer keeps these commits; try another host");
     const commitHeaders = await this.#responses.commitHeaders(after, newest);
     return commitHeaders === undefined
-      ? fail("NOT_FOUND", "only the dag algorithm exposes the votes behind its order")
+      ? fail("NOT_FOUND", "this algorithm does not expose the votes behind its order")
       : ok(commitHeaders);
   }
 

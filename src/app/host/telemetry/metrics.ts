@@ -89,10 +89,10 @@ export function createMetrics() {
     height: gauge("height", "Newest height that this host serves"),
     protocol: gauge("protocol_version", "Protocol version of the epoch"),
     upgradeRequired: gauge("upgrade_required", "1 while this release is too old for the network"),
-    round: gauge("consensus_round", "Current round of the block DAG"),
+    round: gauge("consensus_round", "Last decided batch, or the current round of the DAG"),
     view: gauge(
       "consensus_view",
-      "Current view. The proposer is the view modulo the number of writers",
+      "Failed rounds of the current batch of PBFT, or the view of the collector",
     ),
     commit: gauge("consensus_commit", "Commits that this host has executed"),
     quorumCommit: gauge(

@@ -90,6 +90,8 @@ export interface ProtocolStatus {
   readonly supported: number;
   /** The version of the next epoch, if an upgrade is planned. */
   readonly planned?: number | undefined;
+  /** The changes that one publisher can make in a commit. Releases up to 0.4.0 report none, and allow a million. */
+  readonly commitChanges?: number | undefined;
 }
 
 /** The identity and progress in a {@link HostStatus}. A field that is missing or invalid is `undefined`. */
@@ -186,6 +188,7 @@ export const protocolSchema = () =>
     version: field.natural(),
     supported: field.natural(),
     planned: v.optional(field.natural()),
+    commitChanges: v.optional(field.natural()),
   });
 
 /** Reads the protocol versions in a host's status. Releases before 0.3.0 report none. */

@@ -1,13 +1,15 @@
+import { assert } from "../../../core/base/index.ts";
 import type { Genesis, Network } from "../../../core/committee/index.ts";
 import type { FaultBudget } from "../../../core/consensus/index.ts";
 import {
+  commitRule,
   type DagParameters,
   type DagSetting,
   dagSettingOf,
   parseDagParameters,
+  splitGroupRule,
 } from "../../../core/dag/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
-import { ConfigError } from "./config-error.ts";
 
 /** What a genesis of version 1 has instead of `faults` and `consensus`. */
 export interface DagGenesis {
@@ -19,7 +21,7 @@ export interface DagGenesis {
 
 /**
  * A network, as parsed from its genesis. The deprecated properties date from when the DAG was the only consensus
- * algorithm; reading them throws GENESIS_CONSENSUS if the network runs another one.
+ * algorithm. With another one, they describe the rule THREE, which has the same quorums, and one leader.
  */
 export interface LoadedNetwork extends Network {
   readonly genesis: Genesis & DagGenesis;
@@ -44,7 +46,7 @@ export function withDagNames(network: Network): LoadedNetwork {
     leadersPerRound: () => parametersOf(genesis).leadersPerRound,
   });
   const setting = (): DagSetting =>
-    dagSettingOf(consensus.configured) ?? throwNotDag(consensus.configured.algorithm.name);
+    dagSettingOf(consensus.configured) ?? { rule: ruleLike(network.faults), leadersPerRound: 1 };
   defineGetters(network, {
     rule: () => setting().rule,
     leadersPerRound: () => setting().leadersPerRound,
@@ -60,12 +62,12 @@ function defineGetters(target: object, getters: Readonly<Record<string, () => un
 
 function parametersOf({ consensus }: Genesis): DagParameters {
   const parameters = parseDagParameters(consensus.parameters);
-  return parameters.ok ? parameters.value : throwNotDag(consensus.algorithm);
+  return parameters.ok ? parameters.value : { rule: "three", leadersPerRound: 1 };
 }
 
-function throwNotDag(algorithm: string): never {
-  throw new ConfigError(
-    "GENESIS_CONSENSUS",
-    `the network runs ${algorithm}, which has neither a commit rule nor leaders per round; read faults and consensus instead`,
-  );
+function ruleLike(budget: FaultBudget): DagSetting["rule"] {
+  const exact = commitRule("three", budget);
+  const rule = exact.ok ? exact : splitGroupRule(budget.n);
+  assert(rule.ok, "THREE is sound for any number of writers");
+  return rule.value;
 }

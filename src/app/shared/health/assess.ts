@@ -7,7 +7,13 @@ import {
   kindOfSymptom,
   symptomFinding,
 } from "./catalogue.ts";
-import { clockFindings, convictionFindings, linkFindings, versionFindings } from "./comparisons.ts";
+import {
+  algorithmFindings,
+  clockFindings,
+  convictionFindings,
+  linkFindings,
+  versionFindings,
+} from "./comparisons.ts";
 import type { HostObservation, SeenHost, SelfReport } from "./host-report.ts";
 
 // Any finding about a writer prevents "healthy". So that verdict needs the word of all honest writers, which are a quorum,
@@ -39,6 +45,7 @@ export function assessHosts(network: Network, observed: Observations): readonly 
     ...convictionFindings(network, writers),
     ...clockFindings(writers, hosts),
     ...versionFindings(network, writers, hosts),
+    ...algorithmFindings(network),
   ]);
 }
 

@@ -140,6 +140,7 @@ const conclusionKinds = {
   "releases-differ": ["warning", "reported"],
   "protocol-old": ["warning", "confirmed"],
   "not-probed": ["unknown", "verified"],
+  "algorithm-old": ["note", "verified"],
   "secret-doubtful": ["note", "confirmed"],
   "execution-skipped-earlier": ["note", "verified"],
 } as const satisfies Record<string, readonly [Severity, Basis]>;

@@ -1,4 +1,5 @@
 import type { Network } from "../../../core/committee/index.ts";
+import { faultsTolerated } from "../../../core/consensus/index.ts";
 import type { HealthFinding } from "./catalogue.ts";
 import { conclusion } from "./catalogue.ts";
 import type { SeenHost } from "./host-report.ts";
@@ -81,6 +82,19 @@ export function* clockFindings(
       name,
     );
   }
+}
+
+/** Recommends PBFT where `smalti epoch switch` can move to it, and it would tolerate a Byzantine writer. */
+export function* algorithmFindings({ configuration, faults }: Network): Generator<HealthFinding> {
+  const { consensus, administrators } = configuration;
+  const canSwitch =
+    administrators.length > 0 && faultsTolerated(faults.n) >= Math.max(1, faults.f + faults.c);
+  if (canSwitch && ["dag", "collector"].includes(consensus.algorithm))
+    yield conclusion(
+      "algorithm-old",
+      `the network orders by ${consensus.algorithm}, which a faulty writer can stall or overload`,
+      "move it to pbft: smalti epoch switch",
+    );
 }
 
 /** Reports a rolling upgrade that is unfinished. */

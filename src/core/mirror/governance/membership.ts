@@ -199,6 +199,8 @@ function preconditionFault(change: CommitteeChange, view: EpochView): Result<nev
     return fail("NOT_SUPPORTED", "this needs protocol version 2; run: smalti epoch upgrade");
   if (change.kind === "grant" && change.replaces && !hasRule("conditionalGrants", view))
     return fail("NOT_SUPPORTED", "this needs protocol version 5; run: smalti epoch upgrade");
+  if (change.kind === "budget" && !hasRule("commitBudget", view))
+    return fail("NOT_SUPPORTED", "this needs protocol version 6; run: smalti epoch upgrade");
   const quorum = quorumOf(view.configuration.faults);
   if (change.kind === "upgrade" && supportersOf(change, view).length < quorum)
     return fail(

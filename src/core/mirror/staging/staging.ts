@@ -24,6 +24,13 @@ const mergeMax = {
   bytes: Math.floor((limits.changeListBytesMax * limits.stageMergeChangesMax) / limits.changesMax),
 };
 
+/** What a merge costs, in changes: one for each, or more if their paths are long. */
+function mergedWeight(changes: ChangeList["changes"]): number {
+  const pathBytes = changes.reduce((sum, { path }) => sum + path.length, 0);
+  const byLength = Math.ceil(pathBytes / limits.bytesPerDirectoryMin);
+  return Math.min(mergeMax.changes, Math.max(changes.length, byLength));
+}
+
 /**
  * Large updates, from protocol version 3 on (`docs/decisions/65-staged-updates.md`). Each part is an update of a staging
  * tree, which starts as a copy of its target. The last update, the switch, is one of the target: it continues from the
@@ -119,15 +126,20 @@ export class Staging {
 
   /**
    * Applies any list that {@link refusal} allows. One that continues a stage starts from the staging tree, into which it
-   * first merges what others have published in the target since the last part.
+   * first merges what others have published in the target since the last part. `onUnused` gets what the merge has left of
+   * {@link mergedChangesMax}.
    */
-  *apply({ tree, stage: link, changes }: ChangeList): Steps<Applied> {
+  *apply(
+    { tree, stage: link, changes }: ChangeList,
+    onUnused: (changes: number) => void,
+  ): Steps<Applied> {
     const target = this.#rootOf(isStagingTreeName(tree) ? releasedTreeName(tree) : tree);
     if (link === undefined) return yield* applyingChanges(this.#store, target, changes);
     const roots = { before: this.#stage(link.name).base, after: target };
     const { changes: others, isComplete } = yield* collectingChanges(this.#store, roots, mergeMax);
     if (!isComplete)
       return { kind: "conflict", paths: namedConflicts(others.map(({ path }) => path)) };
+    if (roots.before !== roots.after) onUnused(mergeMax.changes - mergedWeight(others));
     const merged = yield* applyingChanges(this.#store, this.#rootOf(link.name), others);
     if (merged.kind === "conflict") return merged;
     return yield* applyingChanges(this.#store, merged.root, changes);

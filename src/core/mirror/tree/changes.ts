@@ -160,6 +160,12 @@ export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> 
   return ok(list);
 }
 
+/** The number of changes that an encoded list claims to have, without decoding them; 0 if it is malformed. */
+export function countChanges(encoded: Uint8Array): number {
+  const head = readHead(new IncrementalDecoder(encoded, itemsPerChange), encoded.length);
+  return head.ok ? head.value.count : 0;
+}
+
 /** Whether an earlier change of the list gives the same content another size. */
 function hasOtherSize({ leaf }: Change, sizes: Map<Digest, number>): boolean {
   if (leaf?.kind !== "file") return false;
@@ -276,7 +282,7 @@ export function newDirectories(previous: string, path: string): number {
 }
 
 /** The changes of a list, or the directories that it rewrites if they are more. Its execution takes memory for each. */
-export function* weighingChanges({ changes }: ChangeList): Steps<number> {
+export function* weighingChanges({ changes }: Pick<ChangeList, "changes">): Steps<number> {
   let directories = 0;
   for (const [i, { path }] of changes.entries()) {
     directories += newDirectories(changes[i - 1]?.path ?? "", path);

@@ -1,4 +1,5 @@
 import { assert, limits, type PublicKey } from "../../base/index.ts";
+import type { MirrorState } from "../state.ts";
 
 /** The total size of some change lists. */
 interface Usage {
@@ -6,7 +7,22 @@ interface Usage {
   readonly changes: number;
 }
 
+type Budgeted = Pick<MirrorState, "commitChanges">;
+
 const none: Usage = { bytes: 0, changes: 0 };
+
+/** The longest change list that a network takes, bytes. It is in proportion to the changes. */
+export function listBytesMaxOf({ commitChanges }: Budgeted): number {
+  return Math.floor((limits.changeListBytesMax * commitChanges) / limits.changesMax);
+}
+
+/**
+ * What a byte of a change list counts for in a host's quotas. They are sized for the largest budget, and shrink with a
+ * smaller one.
+ */
+export function quotaWeightOf({ commitChanges }: Budgeted): number {
+  return Math.floor(limits.changesMax / commitChanges);
+}
 
 /**
  * Bounds what one commit publishes: per publisher as much as the longest change list may hold, and twice that in total.
@@ -15,9 +31,14 @@ const none: Usage = { bytes: 0, changes: 0 };
  * limit on pending updates one honest list of the maximum size would lock out all others.
  */
 export class PublishingBudget {
+  readonly #max: Usage;
   /** Bound: one entry per publisher with updates in the batch. */
   readonly #byPublisher = new Map<PublicKey, Usage>();
   #total = none;
+
+  constructor(state: Budgeted) {
+    this.#max = { bytes: listBytesMaxOf(state), changes: state.commitChanges };
+  }
 
   /** Reserves budget for a list of `bytes` before it is read. Returns false if too little is left. */
   takeBytes(publisher: PublicKey, bytes: number): boolean {
@@ -29,25 +50,30 @@ export class PublishingBudget {
     return this.#take(publisher, { bytes: 0, changes });
   }
 
+  /** Returns what a publisher has reserved and not used. */
+  refundChanges(publisher: PublicKey, changes: number): void {
+    this.#take(publisher, { bytes: 0, changes: -changes });
+  }
+
   #take(publisher: PublicKey, more: Usage): boolean {
-    assert(more.bytes >= 0 && more.changes >= 0, "budget is never returned");
     const own = sum(this.#byPublisher.get(publisher) ?? none, more);
     const total = sum(this.#total, more);
+    assert(own.changes >= 0, "only what was reserved is returned");
     assert(
       own.bytes <= total.bytes && own.changes <= total.changes,
       "the total includes each publisher's usage",
     );
-    if (!fits(own, 1) || !fits(total, 2)) return false;
+    if (!this.#fits(own, 1) || !this.#fits(total, 2)) return false;
     this.#byPublisher.set(publisher, own);
     this.#total = total;
     return true;
+  }
+
+  #fits({ bytes, changes }: Usage, times: number): boolean {
+    return bytes <= times * this.#max.bytes && changes <= times * this.#max.changes;
   }
 }
 
 function sum(a: Usage, b: Usage): Usage {
   return { bytes: a.bytes + b.bytes, changes: a.changes + b.changes };
-}
-
-function fits({ bytes, changes }: Usage, times: number): boolean {
-  return bytes <= times * limits.changeListBytesMax && changes <= times * limits.changesMax;
 }

@@ -1,7 +1,11 @@
 import { type Fault, Prng, type PublicKey, type Result } from "../../../../core/base/index.ts";
 import type { Broadcast, BroadcastOptions } from "../../../../core/broadcast/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
-import type { MirrorEvent, MirrorState } from "../../../../core/mirror/index.ts";
+import {
+  type MirrorEvent,
+  type MirrorState,
+  quotaWeightOf,
+} from "../../../../core/mirror/index.ts";
 import type {
   FollowerEffect,
   FollowerHost,
@@ -194,7 +198,8 @@ export class Reader implements Role, SyncRole, Service {
     // While a reader catches up, an accepted update was published long ago, and its content may be gone.
     if (Date.now() > this.state.tsMs + prefetchLagMaxMs) return;
     const isWanted = (): boolean => this.state.pending.has(id);
-    void this.#prefetchQueue.run(record.publisher, record.changes.bytes + 1, () =>
+    const size = record.changes.bytes * quotaWeightOf(this.state) + 1;
+    void this.#prefetchQueue.run(record.publisher, size, () =>
       tasks.run("prefetch an update", async () => {
         const before = content.fileLookup(this.state.trees);
         const { holding } = content.retainer;
