@@ -262,7 +262,7 @@ interface Submission {
 const progressDelayMs = 5000;
 
 /** Submits a signed change, and prints the outcome. Returns whether it needs no more signatures. */
-export async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
+async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
   const progressTimer = setTimeout(
     () => printStderr("waiting for a quorum of writers to commit the change; see: smalti status"),
     progressDelayMs,

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import type { EpochReport } from "../../app/shared/api/index.ts";
 import { ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
-import { fromBase64, hasRule } from "../../core/base/index.ts";
+import { CodedError, fromBase64, hasRule } from "../../core/base/index.ts";
 import { type CommitteeChange, missingSignatures } from "../../core/committee/index.ts";
 import { signChange, signProposed } from "../../core/mirror/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
@@ -15,10 +15,11 @@ import {
   loadNewestTrust,
   newRecord,
   type SignerOptions,
-  submitChange,
+  submitSigned,
   withSigners,
 } from "./change.ts";
-import { confirmedVersions, upgrade } from "./upgrade-command.ts";
+import { confirmedVersions, upgrade, type Versions } from "./upgrade-command.ts";
+import { readProposal } from "./upgrade-proposal.ts";
 
 interface SwitchFlags extends SignerOptions {
   readonly proposal?: string;
@@ -37,24 +38,60 @@ export function switchCommand(epoch: Command): void {
     .action(switchToPbft);
 }
 
-async function switchToPbft(options: SwitchFlags): Promise<void> {
-  const trust = await loadNewestTrust(options);
-  const reports = await fetchEpochReports(options, trust);
-  const { configuration } = trust.network;
-  const isCurrent = hasRule("sequentialPbft", {
-    protocol: confirmedVersions(reports, trust).current,
-  });
-  if (isCurrent && configuration.consensus.algorithm === "pbft")
-    return printOutcome("running", options);
+async function switchToPbft(flags: SwitchFlags): Promise<void> {
+  const { trust, reports, current, planned, runsPbft } = await fetchState(flags);
+  if (runsPbft) return printOutcome("running", flags);
   const rule = pbftRule(trust);
   // The steps print only in the form of a table, so that JSON output stays one document.
-  const stepOptions = { ...options, isSilent: options.output === "json" };
-  const steps = { trust, options: stepOptions, keys: await loadAdministratorKeys(options) };
-  let isDecided = isCurrent || (await upgrade({ ...stepOptions, isQuiet: true }));
-  if (!reports.every((report) => plansPbft(report)))
-    isDecided = await sign(rule, { ...steps, mayDecide: isDecided });
-  isDecided = await sign({ kind: "end-epoch" }, { ...steps, mayDecide: isDecided });
-  printOutcome(isDecided ? "switched" : "waits", options);
+  const options = { ...flags, from: writersOf(trust), isSilent: flags.output === "json" };
+  const steps = { trust, options, keys: await loadAdministratorKeys(flags) };
+  let isDecided = isSequential(Math.max(current, planned)) || (await upgradeStep(options, trust));
+  if (!reports.every(plansPbft)) isDecided = await sign(rule, { ...steps, mayDecide: isDecided });
+  if (!(await sign({ kind: "end-epoch" }, { ...steps, mayDecide: isDecided })))
+    return printOutcome("waits", flags);
+  if ((await fetchState(flags)).runsPbft) return printOutcome("switched", flags);
+  throw new CodedError(
+    "INCOMPLETE",
+    "the changes are decided, but the writers do not run the new pbft yet; see: smalti epoch show, and then run this command again",
+  );
+}
+
+const isSequential = (protocol: number): boolean => hasRule("sequentialPbft", { protocol });
+
+const writersOf = ({ network }: EpochTrust): string[] => network.writers.map(({ http }) => http);
+
+interface NetworkState extends Versions {
+  readonly trust: EpochTrust;
+  readonly reports: readonly EpochReport[];
+  readonly runsPbft: boolean;
+}
+
+/** Returns the newest epoch. No proof covers its protocol version, so only the writers are asked. Throws NO_QUORUM. */
+async function fetchState(flags: SwitchFlags): Promise<NetworkState> {
+  const trust = await loadNewestTrust(flags);
+  const { configuration, faults } = trust.network;
+  const reports = await fetchEpochReports({ ...flags, from: writersOf(trust) }, trust);
+  if (reports.length <= faults.f)
+    throw new CodedError(
+      "NO_QUORUM",
+      `only ${reports.length} writers respond at their own addresses, and ${faults.f + 1} must confirm the protocol version; see: smalti status`,
+    );
+  const versions = confirmedVersions(reports, trust);
+  const runsPbft = isSequential(versions.current) && configuration.consensus.algorithm === "pbft";
+  return { ...versions, trust, reports, runsPbft };
+}
+
+/** Proposes or signs the upgrade. Returns whether it is decided. Throws USAGE for a proposal of an earlier version. */
+async function upgradeStep(options: SwitchFlags, trust: EpochTrust): Promise<boolean> {
+  const { proposal: file } = options;
+  const version =
+    file === undefined ? undefined : (await readProposal(file, trust)).upgrade.version;
+  if (version !== undefined && !isSequential(version))
+    throw new ConfigError(
+      "USAGE",
+      `${file} proposes protocol version ${version}, which lacks the new pbft; omit --proposal to make a new one`,
+    );
+  return upgrade({ ...options, isQuiet: true });
 }
 
 /** Returns the change to PBFT. Throws USAGE if no key can make it, or if the committee would tolerate fewer crashes. */
@@ -68,7 +105,7 @@ function pbftRule({ network: { configuration, faults } }: EpochTrust): Committee
   if (chosen.faults.f >= faults.f + faults.c) return { kind: "rule", ...chosen };
   const next =
     faults.n === 3
-      ? "add a fourth writer, with which the network switches by itself"
+      ? "from protocol version 6 on (smalti epoch upgrade), the network switches by itself when you add a fourth writer"
       : `to accept that, see: smalti epoch rule --consensus pbft --writers ${faults.n} --faults ${chosen.faults.f}`;
   throw new ConfigError(
     "USAGE",
@@ -98,7 +135,10 @@ async function sign(
   const { proposals } = await fetchEpochReport(options, trust);
   const [proposed] = proposals.flatMap(({ record, signers: earlier }) => {
     const signed = signProposed(fromBase64(record) ?? new Uint8Array(0), { group, signers });
-    const isSame = signed.ok && isDeepStrictEqual(signed.value.record.change, change);
+    const isSame =
+      signed.ok &&
+      signed.value.record.untilMs > Date.now() &&
+      isDeepStrictEqual(signed.value.record.change, change);
     return isSame ? { signed: signed.value, earlier } : [];
   });
   const { signed, earlier } = proposed ?? {
@@ -108,7 +148,7 @@ async function sign(
   const own = keys.map(({ publicKey }) => publicKey);
   const isLast = missingSignatures(configuration, change, new Set([...earlier, ...own])) === 0;
   if (own.every((key) => earlier.includes(key)) || (isLast && !mayDecide)) return false;
-  return submitChange(signed, { trust, options });
+  return submitSigned(signed, { trust, options });
 }
 
 const outcomeTexts = {

@@ -135,7 +135,11 @@ async function signAndSubmit(
   if (missing === 0) return submitSigned(signed, { trust, options });
   const file = options.proposal ?? `upgrade-${id.slice(0, 16)}.json`;
   await writeProposal(file, signed);
-  const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: smalti epoch ${options.isQuiet === true ? "switch" : "upgrade"} --proposal FILE`;
+  const command =
+    options.isQuiet === true
+      ? "smalti epoch switch --proposal FILE"
+      : "smalti epoch upgrade --proposal FILE";
+  const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: ${command}`;
   if (options.isSilent === true) printStderr(text);
   else if (options.output === "json") printJson({ id, state: "waits", missing, file, text });
   else printLine(`${id.slice(0, 16)}  ${text}`);
@@ -161,7 +165,7 @@ async function announcementsFor(
   return writers.flatMap((writer) => writer.support ?? []);
 }
 
-interface Versions {
+export interface Versions {
   readonly current: number;
   readonly planned: number;
 }

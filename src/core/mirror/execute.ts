@@ -36,15 +36,14 @@ import { onShareKeys } from "./threshold/share-keys.ts";
 import { SignatureGate } from "./threshold/signature-gate.ts";
 import { isThresholdKey } from "./threshold/signature-wait.ts";
 import { ThresholdKeys } from "./threshold/threshold-keys.ts";
-import type { ChangeList } from "./tree/changes.ts";
-import { weighingChanges } from "./tree/changes.ts";
+import { type ChangeList, countChanges, weighingChanges } from "./tree/changes.ts";
 import { DirectoryStore } from "./tree/directory.ts";
 import type { NodeReader } from "./tree/directory-node.ts";
 import type { Entry } from "./tree/entry.ts";
 import { isPlainTreeName, isStagingTreeName, isTreeName } from "./tree/path.ts";
 import { type HistoryWriter, recordingHistory } from "./tree/path-history.ts";
 import { awaitsBuilders, isWitnessingStale } from "./update/builders.ts";
-import { listBytesMaxOf, PublishingBudget } from "./update/commit-budget.ts";
+import { isTooLong, PublishingBudget } from "./update/commit-budget.ts";
 import { PendingUpdates } from "./update/pending-updates.ts";
 import { forbiddenPath, mayApprove, mayWrite, withApproval } from "./update/policy.ts";
 import {
@@ -331,13 +330,8 @@ export class Execution {
       return this.#ledger.ignore("NOT_PERMITTED", author);
     if (this.#pending.isKnown(update.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
     if (!this.#isPermitted(update)) return this.#pending.finish(update, "not-permitted");
-    if (this.#isTooLong(update)) return this.#pending.finish(update, "malformed");
+    if (isTooLong(update, this.#ledger.state)) return this.#pending.finish(update, "malformed");
     yield* this.#pending.accept(update, author, this.#embargoes.releasedUpdates);
-  }
-
-  /** Whether the signed size of a change list exceeds the budget. No host then fetches it. */
-  #isTooLong({ record }: SignedUpdate): boolean {
-    return record.changes.bytes > listBytesMaxOf(this.#ledger.state);
   }
 
   /** Whether only execution itself may make an update pending: an embargo releases it, or a threshold key signs it. */
@@ -409,10 +403,9 @@ export class Execution {
     if (this.#gate.isWaiting(update.id)) return;
     const changes = yield* this.#allowedChanges(update);
     if (changes === undefined || (yield* this.#gate.beginWait(update, changes))) return;
-    const applied = yield* this.#staging.apply(changes, (unused) => {
-      if (hasRule("commitBudget", this.#ledger.state))
-        this.#budget.refundChanges(update.record.publisher, unused);
-    });
+    const applied = yield* this.#staging.apply(changes, (unused) =>
+      this.#budget.refundChanges(update.record.publisher, unused),
+    );
     if (applied.kind === "conflict") {
       yield* this.#gate.onConflict(update, changes, applied.paths);
       return this.#pending.finish(update, "conflict", { conflicts: applied.paths });
@@ -457,33 +450,38 @@ export class Execution {
     const refusal = yield* this.#refusalOfRecord(update);
     if (refusal !== undefined) return this.#pending.finish(update, refusal);
     if (!this.#budget.takeBytes(publisher, list.bytes)) return this.#refuseOrDefer(update, "busy");
+    const changes = yield* this.#readList(update);
+    if (changes === undefined) return this.#pending.finish(update, "malformed");
+    const listRefusal = this.#embargoes.listRefusal(update.record, changes);
+    if (listRefusal !== undefined) return this.#pending.finish(update, listRefusal);
+    const { record: owner } = this.#gate.signedBy(update) ?? update;
+    if (!(yield* this.#charge(update, owner, changes))) return undefined;
+    const { policy, tsMs } = this.#ledger.state;
+    const paths = changes.changes.map(({ path }) => path);
+    if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)
+      return this.#refuseOrDefer(update, "not-permitted");
+    const outcome = yield* this.#staging.refusal(owner, changes);
+    if (outcome !== undefined) return this.#pending.finish(update, outcome);
+    return (yield* this.#mayBeErased(update, changes)) ? this.#pending.voidVotes(update) : changes;
+  }
+
+  /** Returns the change list of an update; `undefined` if it is malformed, or not what the record says. */
+  *#readList(update: SignedUpdate): Executing<ChangeList | undefined> {
     const encoded = yield* this.#pending.loadChanges(update);
+    if (countChanges(encoded.bytes) > this.#ledger.state.commitChanges) return undefined;
     const changes = yield* encoded.read();
     const matchesRecord =
       changes.ok &&
       changes.value.tree === update.record.tree &&
-      encoded.bytes.length === list.bytes &&
+      encoded.bytes.length === update.record.changes.bytes &&
       (changes.value.stage === undefined || this.#hasStaging);
-    if (!matchesRecord) return this.#pending.finish(update, "malformed");
-    const listRefusal = this.#embargoes.listRefusal(update.record, changes.value);
-    if (listRefusal !== undefined) return this.#pending.finish(update, listRefusal);
-    const { record: owner } = this.#gate.signedBy(update) ?? update;
-    if (!(yield* this.#charge(update, owner, changes.value))) return undefined;
-    const { policy, tsMs } = this.#ledger.state;
-    const paths = changes.value.changes.map(({ path }) => path);
-    if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)
-      return this.#refuseOrDefer(update, "not-permitted");
-    const outcome = yield* this.#staging.refusal(owner, changes.value);
-    if (outcome !== undefined) return this.#pending.finish(update, outcome);
-    return (yield* this.#mayBeErased(update, changes.value))
-      ? this.#pending.voidVotes(update)
-      : changes.value;
+    return matchesRecord ? changes.value : undefined;
   }
 
-  /** Why an update is refused before its list is read. It may be from an embargo, or from an epoch with a larger budget. */
+  /** Why an update is refused before its list is read. It may be from an epoch with a larger budget. */
   *#refusalOfRecord(update: SignedUpdate): Executing<OutcomeCode | undefined> {
     const refusal = yield* this.#embargoes.refusal(update, this.#pending.all);
-    return refusal ?? (this.#isTooLong(update) ? "malformed" : undefined);
+    return refusal ?? (isTooLong(update, this.#ledger.state) ? "malformed" : undefined);
   }
 
   /** Charges a list to the budget of this commit. Returns false if it refuses or defers the update instead. */

@@ -224,6 +224,7 @@ export {
   encodeChanges,
   encodingChanges,
   mayBeChanges,
+  newDirectories,
   type StageLink,
   weighingChanges,
 } from "./tree/changes.ts";

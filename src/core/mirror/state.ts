@@ -106,6 +106,8 @@ export interface MirrorState {
   readonly protocolRelease: string;
   /** The changes that one publisher can make in a commit, and thus in one change list. */
   readonly commitChanges: number;
+  /** The largest such budget that the network has had. No list in its history has more changes. */
+  readonly largestBudget: number;
   readonly height: Height;
   readonly trees: Digest | undefined;
   readonly policy: Policy;
@@ -181,10 +183,12 @@ export interface MirrorGenesis {
 /** The replicated state before the first batch. */
 export function genesisState({ policy, commit, timeMs, protocol }: MirrorGenesis): MirrorState {
   const rules = { protocol: protocol ?? protocolVersions.oldest };
+  const budget = hasRule("commitBudget", rules) ? limits.commitChanges : limits.changesMax;
   return {
     ...rules,
     protocolRelease: "",
-    commitChanges: hasRule("commitBudget", rules) ? limits.commitChanges : limits.changesMax,
+    commitChanges: budget,
+    largestBudget: budget,
     height: Height(0),
     trees: undefined,
     policy,
@@ -307,7 +311,8 @@ export function encodeState(state: MirrorState): Uint8Array {
 /** The fields that later releases added. */
 function optionalFields(state: MirrorState): readonly Value[] {
   const { membership, embargoes, thresholdKeys, signings, protocol, protocolRelease } = state;
-  const budget = state.commitChanges === limits.changesMax ? [] : [state.commitChanges];
+  const { commitChanges, largestBudget } = state;
+  const budget = commitChanges === limits.changesMax ? [] : [commitChanges, largestBudget];
   return withoutEmptyEnd([
     membership === emptyMembership ? null : membershipValue(membership),
     [...embargoes].map(([id, embargo]) => embargoValue(id, embargo)),
@@ -413,11 +418,10 @@ const stateShape: Shape<MirrorState> = (value, what) => {
   };
 };
 
-const protocolShape: Shape<Pick<MirrorState, "protocol" | "protocolRelease" | "commitChanges">> = (
-  value,
-  what,
-) => {
-  const [version, release, budget = limits.changesMax] = fields(2, 1)(
+const protocolShape: Shape<
+  Pick<MirrorState, "protocol" | "protocolRelease" | "commitChanges" | "largestBudget">
+> = (value, what) => {
+  const [version, release, budget = limits.changesMax, largest = budget] = fields(2, 2)(
     value ?? [protocolVersions.oldest, ""],
     what,
   );
@@ -425,6 +429,7 @@ const protocolShape: Shape<Pick<MirrorState, "protocol" | "protocolRelease" | "c
     protocol: natural(protocolVersions.max)(version, `${what}.version`),
     protocolRelease: releaseShape(release, `${what}.release`),
     commitChanges: natural(limits.changesMax)(budget, `${what}.commitChanges`),
+    largestBudget: natural(limits.changesMax)(largest, `${what}.largestBudget`),
   };
 };
 

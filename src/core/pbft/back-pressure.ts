@@ -15,12 +15,19 @@ function checksOf({ segments }: Request): number {
   return checks;
 }
 
-/** While execution lags, each writer's request waits as long as its previous one cost. It delays no other writer. */
+/** How long a leader assumes that others lag, once its proposal has failed, milliseconds. */
+const refusedMs = 30_000;
+
+/**
+ * While execution lags, each writer's request waits as long as its previous one cost. A host that lags refuses a first
+ * proposal that names it earlier, so a leader whose proposal has failed lets requests wait too.
+ */
 export class BackPressure {
   readonly #writers: number;
   /** Bound: one per writer. */
   readonly #paidUntilMs = new Map<Author, number>();
-  isActive = false;
+  #refusedUntilMs = Number.NEGATIVE_INFINITY;
+  isLagging = false;
 
   constructor(writers: number) {
     this.#writers = writers;
@@ -30,9 +37,15 @@ export class BackPressure {
     this.#paidUntilMs.set(request.author, nowMs + checksOf(request) * msPerCheck * this.#writers);
   }
 
-  /** From when a writer's next request may be ordered. */
-  readyMs(author: Author): number {
-    const readyMs = this.isActive ? this.#paidUntilMs.get(author) : undefined;
-    return readyMs ?? Number.NEGATIVE_INFINITY;
+  /** A proposal of this host has failed. */
+  onRefused(nowMs: number): void {
+    this.#refusedUntilMs = nowMs + refusedMs;
+  }
+
+  /** From when this host names a writer's next request, or accepts a header that does. */
+  readyMs(author: Author, to: "name" | "accept"): number {
+    const paidMs = this.#paidUntilMs.get(author) ?? Number.NEGATIVE_INFINITY;
+    if (this.isLagging) return paidMs;
+    return to === "name" ? Math.min(paidMs, this.#refusedUntilMs) : Number.NEGATIVE_INFINITY;
   }
 }

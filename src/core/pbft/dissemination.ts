@@ -1,4 +1,4 @@
-import type { Author, Digest } from "../base/index.ts";
+import { type Author, type Digest, KeyedRateLimiter } from "../base/index.ts";
 import type { OnItsWay, Pacing } from "../consensus/index.ts";
 import { Availability } from "./availability.ts";
 import { BackPressure } from "./back-pressure.ts";
@@ -16,6 +16,7 @@ import {
   type Request,
   type RequestName,
   readRequest,
+  smallRequestBytesMax,
 } from "./request.ts";
 import { RequestTable } from "./request-table.ts";
 import { baseTimeoutMs } from "./round-timer.ts";
@@ -38,10 +39,12 @@ export interface Needed {
 
 /** Time after which a response to a fetch has been read from the disk and queued on its link, milliseconds. */
 const servingMs = 1000;
+/** Fetches that a peer gets served at once, besides one for each height. */
+const repeatedFetchesAtOnce = 4;
 
 /**
  * Brings requests to all writers. An author broadcasts each request once, and a writer that lacks one fetches it. A
- * leader names a large request only once a quorum has it, so an author cannot make a round wait for its own transfer.
+ * leader names a large request only once a quorum has it, so no round waits for its author's uplink.
  */
 export class Dissemination {
   readonly table: RequestTable;
@@ -50,6 +53,7 @@ export class Dissemination {
   readonly #deps: DisseminationDeps;
   readonly #availability = new Availability();
   readonly #fetcher: Fetcher;
+  readonly #repeatedFetches: KeyedRateLimiter<Author>;
 
   constructor(last: Header, deps: DisseminationDeps) {
     const { config, pacing, nonce } = deps;
@@ -57,7 +61,17 @@ export class Dissemination {
     this.table = new RequestTable(last, (request, sender) => this.#verify(request, sender));
     this.own = new OwnRequests(deps, nonce, baseTimeoutMs(pacing));
     this.backPressure = new BackPressure(config.keys.length);
-    this.#fetcher = new Fetcher(config.f, pacing.leaderTimeoutMs);
+    const timeoutMs = baseTimeoutMs(pacing);
+    this.#fetcher = new Fetcher(config.f, {
+      pauseMs: pacing.leaderTimeoutMs,
+      // Whatever f sources do, an honest one is asked within the first half of the round.
+      hedgeMs: timeoutMs / (2 * (config.f + 1)),
+      hedgeMsMax: 4 * timeoutMs,
+    });
+    this.#repeatedFetches = new KeyedRateLimiter({
+      everyMs: timeoutMs,
+      burst: repeatedFetchesAtOnce,
+    });
   }
 
   #verify(request: Request, sender: Author): boolean {
@@ -77,9 +91,9 @@ export class Dissemination {
     return this.table.waiting.filter((request) => this.#isAvailable(request));
   }
 
-  /** Whether back-pressure lets a writer's next request be ordered now. */
-  isReady({ author }: Pick<Part, "author">): boolean {
-    return this.#deps.outbox.isDue(this.backPressure.readyMs(author));
+  /** Whether back-pressure lets this host name a writer's next request now, or accept a header that does. */
+  isReady({ author }: Pick<Part, "author">, to: "name" | "accept"): boolean {
+    return this.#deps.outbox.isDue(this.backPressure.readyMs(author, to));
   }
 
   /** Signs and broadcasts this host's requests that are due. See {@link OwnRequests.create}. */
@@ -138,7 +152,8 @@ export class Dissemination {
       this.#announce(request);
       isUseful = true;
     }
-    this.#fetcher.close(peer, { isUseful }, outbox.nowMs);
+    const hasLarge = records.some(({ length }) => length > smallRequestBytesMax);
+    this.#fetcher.close(peer, { isUseful, isLarge: hasLarge }, outbox.nowMs);
   }
 
   onStatus(peer: Peer, { stored, fetch, served, decided }: Status): void {
@@ -149,7 +164,10 @@ export class Dissemination {
     if (served === this.#fetcher.openAt(author)?.id)
       this.#fetcher.close(author, { isUseful: false }, outbox.nowMs);
     if (fetch === null || fetch.id <= (peer.served?.id ?? 0)) return;
-    peer.served = { id: fetch.id, atMs: outbox.nowMs };
+    // A fetch that has to wait comes again with the peer's next status.
+    const { height } = this.table;
+    if (height === peer.served?.height && !this.#repeatedFetches.take(author, outbox.nowMs)) return;
+    peer.served = { id: fetch.id, atMs: outbox.nowMs, height };
     const names = [...new Set(fetch.digests)].map((digest) => ({ place: decided + 1, digest }));
     outbox.emit({ type: "serve-records", peer: author, names });
   }
@@ -166,27 +184,28 @@ export class Dissemination {
   // ── missing requests ──
 
   /** Opens the fetches that are due. Returns the peers that need a status for that. */
-  fetch(needed: Needed | undefined, timeoutMs: number): readonly Author[] {
-    const { config, outbox } = this.#deps;
+  fetch(needed: Needed | undefined): readonly Author[] {
+    const { outbox } = this.#deps;
     const wanted = [
       ...(needed === undefined ? [] : this.#wantedFor(needed)),
       ...this.#deps.peers.ready.flatMap((peer) => this.#offered(peer)),
     ];
-    // Whatever f sources do, an honest one is asked within the first half of the round.
-    const peers = this.#fetcher.poll(wanted, timeoutMs / (2 * (config.f + 1)), outbox.nowMs);
+    const peers = this.#fetcher.poll(wanted, outbox.nowMs);
     outbox.wakeAt(this.#fetcher.wakeAtMs);
     return peers;
   }
 
   #wantedFor({ header, sources }: Needed): readonly Wanted[] {
-    const { peers, pacing, onItsWayMs } = this.#deps;
+    const { config, peers, pacing, onItsWayMs } = this.#deps;
     return this.table.missing(header).map(({ author, digest }) => {
       const number = this.table.nextNumber(author);
       const holders = this.#availability.holdersOf({ author, number, digest });
-      const linked = [...new Set([...sources, ...holders])].filter((one) => peers.get(one));
+      // Otherwise a faulty leader could choose the one writer that must relay its request.
+      const relays = holders.filter((one) => one !== author).length > config.f ? holders : [];
+      const linked = [...new Set([...sources, ...relays])].filter((one) => peers.get(one));
       // Peers report a large request at once, and its copy for this host may be on the way.
-      const delayMs = holders.length > 0 ? pacing.leaderTimeoutMs / 2 : 0;
-      return { digest, sources: linked, delayMs: delayMs + onItsWayMs(author) };
+      const delayMs = holders.length > config.f ? pacing.leaderTimeoutMs / 2 : 0;
+      return { digest, isNamed: true, sources: linked, delayMs: delayMs + onItsWayMs(author) };
     });
   }
 
@@ -199,7 +218,12 @@ export class Dissemination {
     const digest = this.#offeredBy(author);
     if (digest === undefined || digest === this.table.nextOf(author)?.digest) return [];
     return [
-      { digest, sources: [author], delayMs: pacing.leaderTimeoutMs / 2 + onItsWayMs(author) },
+      {
+        digest,
+        isNamed: false,
+        sources: [author],
+        delayMs: pacing.leaderTimeoutMs / 2 + onItsWayMs(author),
+      },
     ];
   }
 

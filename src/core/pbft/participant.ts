@@ -189,7 +189,7 @@ export class PbftParticipant implements Consensus {
         this.#convicted = input.corrupt;
         return;
       case "throttle":
-        this.#requests.backPressure.isActive = input.pace !== "full";
+        this.#requests.backPressure.isLagging = input.pace !== "full";
         return;
       case "leave":
         this.#hasLeft = true;
@@ -402,7 +402,7 @@ export class PbftParticipant implements Consensus {
     if (behindHonest.poll({ index, others: honest }, nowMs)) this.#outbox.emit({ type: "lag" });
     // Further behind, a range brings the same requests.
     const isNear = honest <= index + decisionsKept;
-    const asked = new Set(isNear ? this.#requests.fetch(needed, this.#voter.timeoutMs) : []);
+    const asked = new Set(isNear ? this.#requests.fetch(needed) : []);
     if (behindOne.poll({ index, others: isNear ? this.#peers.decidedBy(1) : 0 }, nowMs))
       for (const { author, decided } of this.#peers.ready) if (decided > index) asked.add(author);
     for (const author of asked) this.#sendStatus(author);

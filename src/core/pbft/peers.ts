@@ -11,8 +11,8 @@ export interface Peer {
   waitsAt: number | undefined;
   /** How far its clock was ahead of this host's in its last status, milliseconds. */
   offsetMs: number;
-  /** Its last fetch that this host has responded to. */
-  served: { readonly id: number; readonly atMs: number } | undefined;
+  /** Its last fetch that this host has responded to, and this host's height then. */
+  served: { readonly id: number; readonly atMs: number; readonly height: number } | undefined;
 }
 
 /** What this writer knows of the others. */

@@ -27,10 +27,13 @@ export class RequestTable {
   readonly #verify: (request: Request, sender: Author) => boolean;
   /** Bound: the parts of {@link pinnedHeadersMax} headers. A request is undefined while it is missing. */
   #pinned = new Map<Digest, Request | undefined>();
+  /** The height for which the requests wait. */
+  height: number;
 
   constructor(last: Header, verify: (request: Request, sender: Author) => boolean) {
     this.#rows = last.counts.map((count) => ({ number: count + 1, next: undefined, early: [] }));
     this.#verify = verify;
+    this.height = last.index + 1;
   }
 
   /** The bytes of all requests, and their limit. */
@@ -132,7 +135,8 @@ export class RequestTable {
   }
 
   /** Moves on to the height after a decided header. */
-  advance({ parts }: Header): void {
+  advance({ index, parts }: Header): void {
+    this.height = index + 1;
     this.#pinned = new Map();
     for (const { author } of parts) {
       const row = defined(this.#rows[author], "a decided request is from a writer");

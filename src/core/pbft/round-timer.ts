@@ -57,12 +57,13 @@ export class RoundTimer {
     if (this.#failed.add(leader).size > this.#f) this.#adjust(1);
   }
 
-  onDecided(proposer: Author, nowMs: number): void {
+  /** `leader` led the deciding round. It is undefined if this writer was in another round, and so has not timed it. */
+  onDecided(leader: Author | undefined, nowMs: number): void {
     const tookMs = nowMs - (this.#startMs ?? Number.NEGATIVE_INFINITY);
     this.#startMs = undefined;
-    this.#failed.delete(proposer);
-    if (tookMs < this.timeoutMs(0) / 4 && this.#quick.add(proposer).size > this.#f)
-      this.#adjust(-1);
+    if (leader === undefined) return;
+    this.#failed.delete(leader);
+    if (tookMs < this.timeoutMs(0) / 4 && this.#quick.add(leader).size > this.#f) this.#adjust(-1);
   }
 
   #adjust(doublings: 1 | -1): void {

@@ -79,10 +79,6 @@ export class Voter {
     return this.#timer.isRunning && this.#state.round === 0 && this.#state.prepare === undefined;
   }
 
-  get timeoutMs(): number {
-    return this.#timer.timeoutMs(this.#state.round);
-  }
-
   /** This writer's newest message of each kind. They replace all that it sent before at this height. */
   get newest(): readonly VoteMessage[] {
     const { roundChange, prepare: prepared, commit: committed } = this.#state;
@@ -140,6 +136,8 @@ export class Voter {
     const next = Math.max(roundEnteredBy(config.f + 1, this.#received), isOver ? round + 1 : 0);
     if (next <= round) return;
     this.#timer.onFailed(this.leader);
+    if (this.leader === this.#deps.self && this.#state.prepare !== undefined)
+      this.#deps.requests.backPressure.onRefused(outbox.nowMs);
     this.#take(changeRound(this.#state, next, this.#deps));
   }
 
@@ -171,7 +169,7 @@ export class Voter {
 
   get #orderable(): readonly Request[] {
     const { requests } = this.#deps;
-    return requests.available.filter((request) => requests.isReady(request));
+    return requests.available.filter((request) => requests.isReady(request, "name"));
   }
 
   get #clocks(): ClockRange {
@@ -233,8 +231,11 @@ export class Voter {
     if (certificate !== null) return true;
     const { last, round } = this.#state;
     return (
-      isTimely(header.tsMs, this.#clocks, { lastMs: last.tsMs, timeoutMs: this.timeoutMs }) &&
-      (round > 0 || header.parts.every((part) => this.#deps.requests.isReady(part)))
+      isTimely(header.tsMs, this.#clocks, {
+        lastMs: last.tsMs,
+        timeoutMs: this.#timer.timeoutMs(round),
+      }) &&
+      (round > 0 || header.parts.every((part) => this.#deps.requests.isReady(part, "accept")))
     );
   }
 
@@ -288,7 +289,8 @@ export class Voter {
     const { outbox } = this.#deps;
     this.#logRequests(requests);
     outbox.log(decidedRecord(decided));
-    this.#timer.onDecided(decided.header.proposer, outbox.nowMs);
+    const isOwnRound = decided.certificate.round === this.#state.round;
+    this.#timer.onDecided(isOwnRound ? this.leader : undefined, outbox.nowMs);
     this.#state = initialState(decided.header);
     this.#decidedMs = outbox.nowMs;
   }

@@ -383,6 +383,7 @@ function subscriberState(state: MirrorState): MirrorState {
     protocol: state.protocol,
     protocolRelease: state.protocolRelease,
     commitChanges: state.commitChanges,
+    largestBudget: state.largestBudget,
     commit: state.commit,
     tsMs: state.tsMs,
     messages: state.messages,

@@ -47,7 +47,7 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
   const { tsMs, protocol } = state;
   const context = { configuration: before, algorithms, convicted, tsMs, protocol };
   const ended = nextEpoch(membership, context);
-  const upgrade = ended.ok ? ended.value.upgrade : undefined;
+  const { upgrade, commitChanges = state.commitChanges } = ended.ok ? ended.value : {};
   const planned = ended.ok ? ended.value.waiting : [];
   assert(planned.length <= membership.planned.length, "what waits was planned before");
   const isByAdministrator = ([, { proposer }]: readonly [Digest, Proposal]): boolean =>
@@ -57,7 +57,8 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
     ...withNewIndices(state, network),
     protocol: upgrade?.version ?? protocol,
     protocolRelease: upgrade?.release ?? state.protocolRelease,
-    commitChanges: (ended.ok ? ended.value.commitChanges : undefined) ?? state.commitChanges,
+    commitChanges,
+    largestBudget: Math.max(commitChanges, state.largestBudget),
     membership: { ...emptyMembership, planned, proposals },
   };
 }

@@ -126,7 +126,10 @@ async function readGuard(path: string, handle: OpenFile, files: FileSystem): Pro
   if (bytesRead < content.length) await handle.truncate(2 * slotBytes);
   await files.syncDirectory(dirname(path));
   return {
-    guard: new GuardFile(path, handle, newest?.sequence ?? 1),
+    guard: new GuardFile(path, handle, {
+      sequence: newest?.sequence ?? 1,
+      isDamaged: slots.includes(undefined),
+    }),
     row: newest?.row ?? emptyRecord,
     isWhole,
   };
@@ -140,9 +143,16 @@ export class GuardFile {
   readonly #path: string;
   readonly #handle: OpenFile;
   #sequence: number;
+  /** Whether a slot was invalid when the file was opened, and may still be. */
+  #isDamaged: boolean;
   #failure: StorageError | undefined;
 
-  constructor(path: string, handle: OpenFile, sequence: number) {
+  constructor(
+    path: string,
+    handle: OpenFile,
+    { sequence, isDamaged }: { readonly sequence: number; readonly isDamaged: boolean },
+  ) {
+    this.#isDamaged = isDamaged;
     this.#path = path;
     this.#handle = handle;
     this.#sequence = sequence;
@@ -165,6 +175,10 @@ export class GuardFile {
       );
       throw this.#failure;
     }
+    if (!this.#isDamaged || row.isReturning) return;
+    // With an invalid slot, the next start would recover again.
+    this.#isDamaged = false;
+    await this.write(row);
   }
 
   async close(): Promise<void> {

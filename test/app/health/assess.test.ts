@@ -12,7 +12,8 @@ const network = {
   group: "g",
   epoch: 0,
   quorum: 3,
-  faults: { f: 1 },
+  faults: { n: 4, f: 1, c: 0 },
+  configuration: { consensus: { algorithm: "pbft" }, administrators: [] },
   writers: names.map((name) => ({ name, nodeKey: name, address: name })),
 } as unknown as Network;
 const health = { nowMs: 0, symptoms: [], unreachable: [] };

@@ -405,7 +405,7 @@ test("a renewal that repeats a published one gets another nonce", async () => {
   };
   const store = { state: outcomes, blobs: new SimBlobStore() };
   const publisher = new ThresholdPublisher(
-    { network, store, fetcher: { lists: { add: () => undefined } } } as never,
+    { network, store, role: { state }, fetcher: { lists: { add: () => undefined } } } as never,
     { keys: new Map([[key.publicKey, { name: "archive" }]]), sign } as never,
   );
   const publication = {
@@ -422,7 +422,10 @@ test("a renewal that repeats a published one gets another nonce", async () => {
 });
 
 test("the writers sign no update that execution would refuse as malformed", async () => {
-  const publisher = new ThresholdPublisher({} as never, {} as never);
+  const publisher = new ThresholdPublisher(
+    { role: { state: { commitChanges: 100_000 } } } as never,
+    {} as never,
+  );
   const changes = [{ path: "a/../b", leaf: undefined, expect: "anything" }];
   const publication = { tree: "files", baseHeight: 0, signed: { changes, blobs: [] } };
   await assert.rejects(publisher.publish(publication as never), { code: "UNSIGNABLE" });

@@ -4,6 +4,7 @@ import {
   type Change,
   changesDigest,
   encodeChanges,
+  newDirectories,
   type StageLink,
   stagingTreeName,
 } from "../../../core/mirror/index.ts";
@@ -108,17 +109,25 @@ class Batch {
   /** An upper bound of the length of the encoded list. It starts with the fields before the changes. */
   listBytes = 256;
   #contentBytes = 0;
+  /** An upper bound of the directories that it rewrites. */
+  #directories = 0;
+
+  #newDirectories({ path }: Change): number {
+    return newDirectories(this.changes.at(-1)?.path ?? "", path);
+  }
 
   hasRoomFor(change: Change, listBytesMax: number): boolean {
     return (
       this.changes.length === 0 ||
-      (this.changes.length < partLimits.changes &&
+      (Math.max(this.changes.length + 1, this.#directories + this.#newDirectories(change)) <=
+        partLimits.changes &&
         this.listBytes + encodedBytesMax(change) <= listBytesMax &&
         this.#contentBytes + contentBytes(change) <= partLimits.contentBytes)
     );
   }
 
   add(change: PlannedChange): void {
+    this.#directories += this.#newDirectories(change);
     this.changes.push(change);
     this.listBytes += encodedBytesMax(change);
     this.#contentBytes += contentBytes(change);
@@ -170,6 +179,17 @@ const stageRefusals: Readonly<Record<string, string>> = {
   REFUSED: "this key's grant or a signing rule of the tree changed meanwhile",
 };
 
+const busyRetriesMax = 5;
+
+async function retryIfBusy(publish: () => Promise<Published>, retries: number): Promise<Published> {
+  try {
+    return await publish();
+  } catch (error) {
+    if (retries === 0 || !(error instanceof RefusedError) || error.code !== "BUSY") throw error;
+    return retryIfBusy(publish, retries - 1);
+  }
+}
+
 /** Sends the lists of one update in turn, and reports their progress as one upload. */
 class PartSender {
   readonly #options: StreamOptions;
@@ -208,24 +228,29 @@ class PartSender {
     const before = this.#uploadedBytes;
     const isPart = tree !== this.#options.tree;
     const { local, bases } = contentOf(changes);
-    const published = await publishChanges({
-      ...this.#options,
-      writers: this.#writers,
-      keepOrder: keepOrder || stage !== undefined,
-      plan: { tree, baseHeight, changes, bases, stage },
-      local,
-      onProgress: ({ phase, writer, doneBytes, totalBytes }) =>
-        onProgress?.({
-          phase: isPart && phase === "done" ? "order" : phase,
-          writer,
-          doneBytes: before + doneBytes,
-          totalBytes: before + totalBytes,
-        }),
-    }).catch((error: unknown) => {
-      throw isPart || stage !== undefined
-        ? explained(error, { isPart, isFirst: stage === undefined })
-        : error;
-    });
+    const publish = (): Promise<Published> =>
+      publishChanges({
+        ...this.#options,
+        writers: this.#writers,
+        keepOrder: keepOrder || stage !== undefined,
+        plan: { tree, baseHeight, changes, bases, stage },
+        local,
+        onProgress: ({ phase, writer, doneBytes, totalBytes }) =>
+          onProgress?.({
+            phase: isPart && phase === "done" ? "order" : phase,
+            writer,
+            doneBytes: before + doneBytes,
+            totalBytes: before + totalBytes,
+          }),
+      });
+    // A list that continues a stage is busy only if its commit had too many others.
+    const published = await retryIfBusy(publish, stage === undefined ? 0 : busyRetriesMax).catch(
+      (error: unknown) => {
+        throw isPart || stage !== undefined
+          ? explained(error, { isPart, isFirst: stage === undefined })
+          : error;
+      },
+    );
     this.#uploadedBytes += published.uploadedBytes;
     return published;
   }

@@ -1,6 +1,13 @@
 import { LRUCache } from "lru-cache";
 import { type Digest, limits } from "../../../core/base/index.ts";
-import { type ChangeList, EncodedChanges, type UpdateRecord } from "../../../core/mirror/index.ts";
+import {
+  type ChangeList,
+  countChanges,
+  EncodedChanges,
+  type MirrorState,
+  quotaWeightOf,
+  type UpdateRecord,
+} from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
 import { readChangeList } from "../store/index.ts";
@@ -18,6 +25,11 @@ const unqueuedBytesMax = 1024 * 1024;
 /** Stands in the cache for a blob that has failed to decode. */
 const noList = new EncodedChanges(new Uint8Array(0));
 
+/** The budget of this epoch's commits, and the largest so far. */
+export type ListBudget = Pick<MirrorState, "commitChanges" | "largestBudget">;
+
+const largest: ListBudget = { commitChanges: limits.changesMax, largestBudget: limits.changesMax };
+
 function shared<T>(
   running: Map<Digest, Promise<T>>,
   digest: Digest,
@@ -34,6 +46,7 @@ function shared<T>(
  */
 export class ChangeLists {
   readonly #blobs: BlobStore;
+  readonly #changesMax: number;
   readonly #cached: LRUCache<Digest, EncodedChanges>;
   /** Reads in progress, which all their callers share. Bound: one per stored blob. */
   readonly #reading = new Map<Digest, Promise<EncodedChanges>>();
@@ -42,9 +55,9 @@ export class ChangeLists {
   /** Anybody can have a large blob decoded, so only one is in memory for that at a time. */
   readonly #largeDecodings = new Limiter(1, Number.POSITIVE_INFINITY);
 
-  /** `weight`: see `quotaWeightOf`. */
-  constructor(blobs: BlobStore, weight = 1) {
-    const longestBytes = limits.changeListBytesMax / Math.min(weightMax, weight);
+  constructor(blobs: BlobStore, budget: ListBudget = largest) {
+    const longestBytes = limits.changeListBytesMax / Math.min(weightMax, quotaWeightOf(budget));
+    this.#changesMax = budget.largestBudget;
     this.#blobs = blobs;
     this.#cached = new LRUCache({
       maxSize: Math.ceil(1.25 * longestBytes),
@@ -105,9 +118,11 @@ export class ChangeLists {
   }
 
   /** Caches a list that is in the blob store now. Returns the cached one, which may have been decoded already. */
-  add(digest: Digest, list: EncodedChanges): EncodedChanges {
+  add(digest: Digest, encoded: EncodedChanges): EncodedChanges {
     const cached = this.get(digest);
     if (cached !== undefined) return cached;
+    // No commit of this network can have published it, and decoding it could take all memory.
+    const list = countChanges(encoded.bytes) > this.#changesMax ? noList : encoded;
     if (list.memoryBytes >= large.memoryBytes) this.#evictIdleLargeLists();
     this.#cached.set(digest, list);
     return list;

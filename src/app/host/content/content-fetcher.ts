@@ -8,7 +8,7 @@ import {
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import { BlobFetcher } from "./blob-fetcher.ts";
-import { ChangeLists } from "./change-lists.ts";
+import { ChangeLists, type ListBudget } from "./change-lists.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import { type CopySource, filesOf } from "./copy-source.ts";
 import {
@@ -77,11 +77,11 @@ export class ContentFetcher {
   /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
   readonly chunked: ChunkedDownloads;
 
-  constructor(deps: FetcherDeps & { readonly copies?: CopySource; readonly quotaWeight?: number }) {
+  constructor(deps: FetcherDeps & { readonly copies?: CopySource; readonly budget?: ListBudget }) {
     this.copies = deps.copies;
     this.#blobs = deps.blobs;
     this.#fetcher = new BlobFetcher(deps);
-    this.lists = new ChangeLists(deps.blobs, deps.quotaWeight);
+    this.lists = new ChangeLists(deps.blobs, deps.budget);
     this.incoming = new IncomingRelays(deps.blobs, deps.sources);
     this.chunked = this.#fetcher.chunked;
   }

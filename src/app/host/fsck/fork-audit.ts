@@ -30,16 +30,27 @@ async function* recordsOf(dataDirectories: readonly string[]): AsyncGenerator<Ra
   for (const directory of dataDirectories) yield* readRecordLog(join(directory, "log"));
 }
 
-/** Yields each decided batch of which the logs have had a rival. */
-async function* rivalBatches(dataDirectories: readonly string[]): AsyncGenerator<Certified> {
-  /** Batch → its first successor. Bound: one entry per batch in the logs. */
-  const successors = new Map<Digest, Digest>();
+/** Returns the decisions whose predecessor has several successors in the logs, unverified, in the order of their index. */
+async function rivalBatches(dataDirectories: readonly string[]): Promise<readonly Certified[]> {
+  /** Batch → its successor, or null if it has several. Bound: one entry per batch in the logs. */
+  const successors = new Map<Digest, Digest | null>();
+  for await (const { header } of decisionsOf(dataDirectories)) {
+    const known = successors.get(header.prev);
+    successors.set(
+      header.prev,
+      known === undefined || known === header.digest ? header.digest : null,
+    );
+  }
+  const rivals: Certified[] = [];
+  for await (const decided of decisionsOf(dataDirectories))
+    if (successors.get(decided.header.prev) === null) rivals.push(decided);
+  return rivals.sort((a, b) => a.header.index - b.header.index);
+}
+
+async function* decisionsOf(dataDirectories: readonly string[]): AsyncGenerator<Certified> {
   for await (const record of recordsOf(dataDirectories)) {
     const decided = decisionIn(record);
-    if (decided === undefined) continue;
-    const { prev, digest } = decided.header;
-    if ((successors.get(prev) ?? digest) !== digest) yield decided;
-    else successors.set(prev, digest);
+    if (decided !== undefined) yield decided;
   }
 }
 
@@ -51,7 +62,8 @@ async function votesAt(
   const votes = new Map<string, Vote>();
   for await (const record of recordsOf(dataDirectories))
     for (const vote of votesIn(record))
-      if (vote.height === height) votes.set(`${vote.author} ${toHex(vote.signature)}`, vote);
+      if (vote.height === height)
+        votes.set(JSON.stringify({ ...vote, signature: toHex(vote.signature) }), vote);
   return [...votes.values()];
 }
 
@@ -66,9 +78,16 @@ export async function auditFork(
   const committees = lineageOf(newest)
     .filter(({ configuration }) => configuration.consensus.algorithm === "pbft")
     .map((network) => ({ network, verifier, config: configOf(votingConfigOf(network)) }));
-  for await (const { header, certificate } of rivalBatches(dataDirectories)) {
-    const committee = committees.find((context) => isCertificateSigned(certificate, context));
-    if (committee === undefined) continue;
+  const rivals = await rivalBatches(dataDirectories);
+  for (const committee of committees) {
+    // A faulty writer's log may be among them.
+    const proven = rivals.flatMap(({ header, certificate }) =>
+      isCertificateSigned(certificate, committee) ? header : [],
+    );
+    const header = proven.find((one) =>
+      proven.some(({ prev, digest }) => prev === one.prev && digest !== one.digest),
+    );
+    if (header === undefined) continue;
     const { network } = committee;
     const conflicts = conflictsAmong(await votesAt(header.index, dataDirectories), committee);
     const proofs = [...conflicts.values()].map((proof) =>

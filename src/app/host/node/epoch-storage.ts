@@ -84,8 +84,7 @@ export function openEpochStorage(
     readonly store: HostStore;
     /** Number of messages ordered so far. */
     readonly messages: number;
-    /** See `quotaWeightOf`. */
-    readonly quotaWeight: number;
+    readonly budget: Pick<MirrorState, "commitChanges" | "largestBudget">;
     readonly sources: readonly string[];
     /** Whether this host also fetches content from other hosts that are fetching the same (a swarm). */
     readonly usesSwarm: boolean;
@@ -130,7 +129,7 @@ export function openEpochStorage(
   const copies = openCopies(host, { archive, blobs: store.blobs, servedHeight, onBytes });
   const fetcher = new ContentFetcher({
     blobs: store.blobs,
-    quotaWeight: options.quotaWeight,
+    budget: options.budget,
     intake,
     isOutage,
     sources: writers,

@@ -1,7 +1,6 @@
 import { type Author, type PublicKey, unsupportedProtocol } from "../../../core/base/index.ts";
 import { isAhead } from "../../../core/broadcast/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
-import { quotaWeightOf } from "../../../core/mirror/index.ts";
 import type { HostRecovery } from "../../../core/replica/index.ts";
 import { Supervisor } from "../../shared/async/index.ts";
 import {
@@ -137,7 +136,7 @@ export async function openEpoch(
     sources,
     fatal,
     messages: recovery.state.messages,
-    quotaWeight: quotaWeightOf(recovery.state),
+    budget: recovery.state,
     // Readers fetch content from one another as a swarm. Writers need it first, before they can order `held`.
     usesSwarm: self === undefined && config.sync.from.length === 0,
     usesFormerWriters: config.role === "writer" || config.sync.from.length === 0,

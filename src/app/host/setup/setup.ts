@@ -51,7 +51,7 @@ export interface TestnetOptions {
   readonly readers: number;
   /** First port; each writer uses three, each reader two. Default: any free ports. */
   readonly firstPort?: number;
-  /** Name of the consensus algorithm. Default: the DAG. */
+  /** The consensus algorithm. Default: `pbft`, or the DAG for three writers, with `rule`, or before protocol version 6. */
   readonly consensus?: string;
   readonly rule?: RuleName;
   /** Byzantine writers to tolerate. Default: as many as n allows under THREE. */

@@ -5,11 +5,14 @@ import {
   decodeOutcome,
   EncodedChanges,
   encodingChanges,
+  listBytesMaxOf,
+  type MirrorState,
   type OutcomeCode,
   type StageLink,
   stateKeys,
   type UpdateSource,
   updateBody,
+  weighingChanges,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
@@ -53,7 +56,7 @@ export interface FileSigningDeps {
  * is ordered.
  */
 export class ThresholdPublisher {
-  readonly #deps: Pick<SignerDeps, "network" | "store" | "fetcher">;
+  readonly #deps: Pick<SignerDeps, "network" | "store" | "fetcher" | "role">;
   readonly #signing: Signing;
   /**
    * Reference counts of new blobs that no ordered update names yet. Bound: the files of the updates that are being
@@ -61,7 +64,7 @@ export class ThresholdPublisher {
    */
   readonly #reserved = new Map<Digest, number>();
 
-  constructor(deps: Pick<SignerDeps, "network" | "store" | "fetcher">, signing: Signing) {
+  constructor(deps: Pick<SignerDeps, "network" | "store" | "fetcher" | "role">, signing: Signing) {
     this.#deps = deps;
     this.#signing = signing;
   }
@@ -78,7 +81,7 @@ export class ThresholdPublisher {
     const list = { tree, baseHeight, changes: signed.changes, stage: publication.stage };
     const bytes = await runInSlices(encodingChanges(list));
     const encoded = new EncodedChanges(bytes);
-    await refuseUnreadable(encoded);
+    await refuseUnreadable(encoded, this.#deps.role.state);
     const digest = sha256(bytes);
     const blobs = [...signed.blobs, { digest, bytes }];
     this.#reserve(blobs, 1);
@@ -136,10 +139,13 @@ export class ThresholdPublisher {
 }
 
 /** Throws UNSIGNABLE if execution would refuse a list as malformed, which no further attempt would change. */
-async function refuseUnreadable(list: EncodedChanges): Promise<void> {
+async function refuseUnreadable(list: EncodedChanges, state: MirrorState): Promise<void> {
   const decoded = await runInSlices(list.read());
-  if (decoded.ok && list.bytes.length <= limits.changeListBytesMax) return;
-  const cause = decoded.ok ? "it is too long" : decoded.error.detail;
+  const weight = decoded.ok
+    ? await runInSlices(weighingChanges(decoded.value))
+    : Number.POSITIVE_INFINITY;
+  if (weight <= state.commitChanges && list.bytes.length <= listBytesMaxOf(state)) return;
+  const cause = decoded.ok ? "it exceeds the budget of a commit" : decoded.error.detail;
   throw new CodedError(
     "UNSIGNABLE",
     `the update is invalid with its signatures (${cause}); publish fewer files at a time`,

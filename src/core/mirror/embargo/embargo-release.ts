@@ -2,6 +2,7 @@ import { defined, type PublicKey } from "../../base/index.ts";
 import type { Executing, MirrorConfig } from "../execution.ts";
 import type { Ledger } from "../ledger.ts";
 import type { PendingUpdate } from "../state.ts";
+import { isTooLong } from "../update/commit-budget.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import { mayWrite } from "../update/policy.ts";
 import type { SignedUpdate } from "../update/update.ts";
@@ -38,7 +39,11 @@ export class EmbargoRelease {
     );
     for (const wire of updates) {
       const update = pending.verify(wire);
-      if (!update.ok || !mayRelease(owner, update.value.record))
+      if (
+        !update.ok ||
+        !mayRelease(owner, update.value.record) ||
+        isTooLong(update.value, ledger.state)
+      )
         return embargoes.invalidate(embargo);
       if (pending.isKnown(update.value.id)) continue;
       embargoes.recordRelease(embargo, update.value.id);

@@ -6,7 +6,7 @@ import type { Ledger } from "../ledger.ts";
 import type { Notice } from "../takedown/notices.ts";
 import { requiredWait } from "../threshold/signature-wait.ts";
 import { signingRules } from "../threshold/signing-rules.ts";
-import type { ChangeList } from "../tree/changes.ts";
+import { type ChangeList, weighingChanges } from "../tree/changes.ts";
 import { collectingChanges } from "../tree/changes-between.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
 import { isStagingTreeName, releasedTreeName } from "../tree/path.ts";
@@ -23,13 +23,6 @@ const mergeMax = {
   changes: limits.stageMergeChangesMax,
   bytes: Math.floor((limits.changeListBytesMax * limits.stageMergeChangesMax) / limits.changesMax),
 };
-
-/** What a merge costs, in changes: one for each, or more if their paths are long. */
-function mergedWeight(changes: ChangeList["changes"]): number {
-  const pathBytes = changes.reduce((sum, { path }) => sum + path.length, 0);
-  const byLength = Math.ceil(pathBytes / limits.bytesPerDirectoryMin);
-  return Math.min(mergeMax.changes, Math.max(changes.length, byLength));
-}
 
 /**
  * Large updates, from protocol version 3 on (`docs/decisions/65-staged-updates.md`). Each part is an update of a staging
@@ -137,9 +130,11 @@ export class Staging {
     if (link === undefined) return yield* applyingChanges(this.#store, target, changes);
     const roots = { before: this.#stage(link.name).base, after: target };
     const { changes: others, isComplete } = yield* collectingChanges(this.#store, roots, mergeMax);
-    if (!isComplete)
+    const isWeighed = hasRule("commitBudget", this.#ledger.state);
+    const weight = isWeighed ? yield* weighingChanges({ changes: others }) : 0;
+    if (!isComplete || weight > mergeMax.changes)
       return { kind: "conflict", paths: namedConflicts(others.map(({ path }) => path)) };
-    if (roots.before !== roots.after) onUnused(mergeMax.changes - mergedWeight(others));
+    if (isWeighed && roots.before !== roots.after) onUnused(mergeMax.changes - weight);
     const merged = yield* applyingChanges(this.#store, this.#rootOf(link.name), others);
     if (merged.kind === "conflict") return merged;
     return yield* applyingChanges(this.#store, merged.root, changes);

@@ -1,5 +1,6 @@
 import { assert, limits, type PublicKey } from "../../base/index.ts";
 import type { MirrorState } from "../state.ts";
+import type { SignedUpdate } from "./update.ts";
 
 /** The total size of some change lists. */
 interface Usage {
@@ -14,6 +15,11 @@ const none: Usage = { bytes: 0, changes: 0 };
 /** The longest change list that a network takes, bytes. It is in proportion to the changes. */
 export function listBytesMaxOf({ commitChanges }: Budgeted): number {
   return Math.floor((limits.changeListBytesMax * commitChanges) / limits.changesMax);
+}
+
+/** Whether the signed size of a change list exceeds the budget. Such an update never becomes pending, so no host fetches it. */
+export function isTooLong({ record }: Pick<SignedUpdate, "record">, state: Budgeted): boolean {
+  return record.changes.bytes > listBytesMaxOf(state);
 }
 
 /**

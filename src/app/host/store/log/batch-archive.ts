@@ -173,7 +173,11 @@ export class BatchArchive {
     const { last, protocol } = this.#spanAt(after + 1);
     const until = after + batchesPerResponseMax();
     if (protocol.certificateIn === undefined || until > last || !this.has(until)) return undefined;
-    const batches = (await this.#readChain({ after, last: until, bytesMax })) ?? [];
+    // The records of a large committee make a long chain too large.
+    const batches =
+      (await this.#readChain({ after, last: until, bytesMax })) ??
+      (await this.#readChain({ after, last: Math.min(until, after + 64), bytesMax })) ??
+      [];
     const certificate = protocol.certificateIn(batches, after);
     const range =
       certificate &&
