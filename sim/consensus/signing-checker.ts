@@ -1,5 +1,5 @@
 import type { Author } from "../../src/core/base/index.ts";
-import { isMessage } from "../../src/core/pbft/index.ts";
+import { isMessage as isSequentialMessage } from "../../src/core/pbft/index.ts";
 import { isPbftMessage } from "../../src/core/pipelined-pbft/index.ts";
 import type { Fail } from "../kernel/checks.ts";
 import { decodeMessage, unwrapRelayed } from "./messages.ts";
@@ -51,7 +51,7 @@ export class SigningChecker {
     this.#lastFrame = frame;
     const { id, keys, author } = sender;
     const inner = unwrapRelayed(frame);
-    if (!isPbftMessage(inner) && !isMessage(inner)) this.#checkCosignature(sender, inner);
+    if (!isPbftMessage(inner) && !isSequentialMessage(inner)) this.#checkCosignature(sender, inner);
     const movedTo = this.#movedToView.get(id) ?? 0;
     const change = readViewChange(inner);
     if (change?.author === author) this.#movedToView.set(id, Math.max(movedTo, change.view));

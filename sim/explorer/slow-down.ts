@@ -55,17 +55,19 @@ export class SlowDown {
     this.messageBytes = this.#pick([0, 8, 8, 12_000, 450_000, 450_000]);
     this.#versionCount = this.messageBytes < 100_000 ? this.#pick([1, n, n]) : 1;
     this.#claims = this.#pick(["true", "the leader's version", "invented"] as const);
-    const never = Number.POSITIVE_INFINITY;
     // Without its votes, every honest writer is needed.
     const abstains = random.chance(0.5);
-    for (const type of types) {
-      const isRequest = type === "request";
-      const usual = isRequest ? 0 : this.#pick([0, never]);
-      const some = this.#pick(isRequest ? [0, never] : [0, 0, 700, never]);
-      for (let peer = 0; peer < n; peer++) {
-        const delayMs = random.chance(0.6) ? usual : some;
-        this.#delaysMs.set(`${type} ${peer}`, abstains && !isRequest ? never : delayMs);
-      }
+    for (const type of types) this.#drawDelays(type, abstains && type !== "request");
+  }
+
+  #drawDelays(type: (typeof types)[number], isSilent: boolean): void {
+    const never = Number.POSITIVE_INFINITY;
+    const isRequest = type === "request";
+    const usual = isRequest ? 0 : this.#pick([0, never]);
+    const some = this.#pick(isRequest ? [0, never] : [0, 0, 700, never]);
+    for (const peer of this.#signer.config.keys.keys()) {
+      const delayMs = this.#random.chance(0.6) ? usual : some;
+      this.#delaysMs.set(`${type} ${peer}`, isSilent ? never : delayMs);
     }
   }
 

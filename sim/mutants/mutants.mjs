@@ -445,14 +445,14 @@ export const mutants = [
   },
   {
     file: "core/mirror/execute.js",
-    find: "encoded.bytes.length === list.bytes",
+    find: "encoded.bytes.length === update.record.changes.bytes",
     put: "true",
     says: "a change list of another length is taken",
   },
   {
     file: "core/mirror/execute.js",
-    find: 'if (!matchesRecord)\n            return this.#pending.finish(update, "malformed");',
-    put: "",
+    find: "return matchesRecord ? changes.value : undefined;",
+    put: "return changes.value;",
     says: "malformed change lists are applied",
   },
   {
@@ -1179,14 +1179,14 @@ export const mutants = [
   },
   {
     file: "core/mirror/update/commit-budget.js",
-    find: "!fits(own, 1) || !fits(total, 2)",
-    put: "!fits(total, 2)",
+    find: "!this.#fits(own, 1) || !this.#fits(total, 2)",
+    put: "!this.#fits(total, 2)",
     says: "one publisher fills a commit",
   },
   {
     file: "core/mirror/update/commit-budget.js",
-    find: "!fits(own, 1) || !fits(total, 2)",
-    put: "!fits(own, 1)",
+    find: "!this.#fits(own, 1) || !this.#fits(total, 2)",
+    put: "!this.#fits(own, 1)",
     says: "many publishers fill a commit",
   },
   {
@@ -1266,8 +1266,8 @@ export const mutants = [
   },
   {
     file: "app/host/publishing/upload-quota.js",
-    find: "return 1 + Math.floor((blobs?.size ?? 0) / blobsPerSlot);",
-    put: "return 1;",
+    find: "1 + Math.floor((weight * (blobs?.size ?? 0)) / blobsPerSlot)",
+    put: "1",
     says: "an update of a million blobs counts as one",
   },
   {

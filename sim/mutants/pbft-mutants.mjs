@@ -10,6 +10,10 @@ const sampled = (says, find, put, file) => ({
   ...explored(says, find, put, file),
   test: "core/pbft/random",
 });
+const fetched = (says, find, put) => ({
+  ...explored(says, find, put, "fetcher"),
+  test: "core/pbft/fetcher",
+});
 
 export const pbftMutants = [
   explored("a round change hides the prepared header", "state.commit?.prepared ?? null", "null"),
@@ -81,4 +85,16 @@ export const pbftMutants = [
     "0",
     "voter",
   ),
+  sampled(
+    "a recovering writer seconds one intact writer alone",
+    "digests.every((digest) => digest === digests[0])",
+    "true",
+    "seconding",
+  ),
+  fetched(
+    "an author that sits on a fetch delays the fetch for a header",
+    "`${request.isNamed} ${request.digest}`",
+    "request.digest",
+  ),
+  fetched("a slow source is asked as early as a fast one", "this.#tookMs.get(peer) ?? 0", "0"),
 ];

@@ -37,8 +37,8 @@ export const stagingMutants = [
   },
   {
     file: "core/mirror/staging/staging.js",
-    find: "if (!isComplete)",
-    put: "if (false)",
+    find: "!isComplete || weight > mergeMax.changes",
+    put: "false",
     says: "a stage merges only the first changes of others",
     test: "core/mirror/staging",
   },

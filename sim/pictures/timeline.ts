@@ -22,10 +22,13 @@ const colours: Readonly<Record<string, string>> = {
   nudge: "#e9b96e",
   request: "#babdb6",
   propose: "#3465a4",
+  proposal: "#3465a4",
   prepare: "#729fcf",
   commit: "#4e9a06",
   certificate: "#5c3566",
   "view-change": "#ce5c00",
+  "round-change": "#ce5c00",
+  decision: "#5c3566",
   opening: "#c4a000",
   garbage: "#cc0000",
 };

@@ -52,7 +52,7 @@ describe("each adversary misbehaves, and the invariants hold", () => {
         const outcome = await runPlan({ ...plan, corrupt }, (world) => {
           const [first] = world.writers;
           if (atViewChanges.includes(name) && first !== undefined)
-            for (const atMs of [3000, 8000]) {
+            for (const atMs of [1500, 4500, 8000]) {
               world.scheduler.after(atMs, () => first.crash("kill"));
               world.scheduler.after(atMs + 1500, () => void first.boot());
             }

@@ -91,7 +91,8 @@ for (const [consensus, lag] of [
   ["pbft", 3],
 ] as const)
   test(`${consensus}: a writer that gets no batches over HTTP fetches its gap over its links`, async () => {
-    const world = new EpochWorld(1, { consensus });
+    // From version 6 on, PBFT does so at once.
+    const world = new EpochWorld(1, { consensus, protocol: 5 });
     const [host, peer] = [world.host("h3"), world.host("h0")];
     const lastCommitOf = ({ machine }: typeof host): number => machine?.state.commit.index ?? 0;
     await world.boot();

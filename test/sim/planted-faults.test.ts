@@ -28,7 +28,7 @@ test("the manual lists exactly the checks of each kind of world", () => {
 
 test("checks use the product only to decode, and for constants", () => {
   const neutral =
-    /^(type .*|(.* as )?(read|decode)\w+|\w+(Of|Bytes|Digest|FromWire|Endpoint)|is\w+Message|limits|messageKinds|sha256|assert|defined|Prng|StorageError)$/;
+    /^(type .*|(.* as )?((read|decode)\w*|is\w+Message)|\w+(Of|Bytes|Digest|FromWire|Endpoint|Shape)|bytesToSign|limits|messageKinds|sha256|assert|defined|Prng|StorageError)$/;
   for (const file of [
     ...["invariant-checker", "signing-checker", "signed-statements", "signers"].map(
       (name) => `consensus/${name}`,

@@ -387,9 +387,13 @@ export class PbftParticipant implements Consensus {
     this.#repeatSoon();
   }
 
-  /** A restart reads only the newest heights of the log, so each must show that the writer is recovering. */
+  /**
+   * A restart reads only the newest heights of the log, so each must show that the writer is recovering. A sole writer
+   * cannot recover, and signs nothing meanwhile, so it may go on once its files are restored.
+   */
   #logRecovery(): void {
-    if (this.#recovery.isActive) this.#outbox.log(recoveryRecord(this.#decided + 1, false));
+    if (this.#recovery.isActive && this.#context.config.keys.length > 1)
+      this.#outbox.log(recoveryRecord(this.#decided + 1, false));
   }
 
   // ── lost messages ──

@@ -138,6 +138,7 @@ export function certificateValue(certificate: QuorumCertificate): Value {
   return [...contentValues(certificate), certificate.signatures.map(signatureValue)];
 }
 
+/** Reads a certificate, unverified. */
 export const certificateShape: Shape<QuorumCertificate> = (value, what) => {
   const values = fields(5)(value, what);
   const ballot = readContent(values, what);
@@ -176,6 +177,7 @@ export function isQuorum(signed: readonly Signature[], { quorum }: PbftConfig): 
   return signed.length === quorum && new Set(signed.map(({ author }) => author)).size === quorum;
 }
 
+/** Whether a certificate has valid signatures of a quorum. */
 export function isCertificateSigned(
   certificate: QuorumCertificate,
   context: VerifyContext,

@@ -135,7 +135,7 @@ export class Voter {
     const isOver = outbox.nowMs >= this.#endMs;
     const next = Math.max(roundEnteredBy(config.f + 1, this.#received), isOver ? round + 1 : 0);
     if (next <= round) return;
-    this.#timer.onFailed(this.leader);
+    this.#timer.onFailed(this.leader, outbox.nowMs);
     if (this.leader === this.#deps.self && this.#state.prepare !== undefined)
       this.#deps.requests.backPressure.onRefused(outbox.nowMs);
     this.#take(changeRound(this.#state, next, this.#deps));
@@ -159,7 +159,7 @@ export class Voter {
         : roundEnteredBy(config.quorum, this.#received) >= round ||
           (intact !== undefined && haveEntered(intact, round, this.#received));
     if ((hasBegun || prepared !== undefined) && !this.#timer.isRunning) {
-      this.#timer.start(outbox.nowMs);
+      this.#timer.start(round, outbox.nowMs);
       onChange();
     }
     outbox.wakeAt(this.#endMs);

@@ -46,6 +46,7 @@ interface HiddenBatch {
   readonly change: ViewChange;
 }
 
+/** A proof against a writer of the pipelined algorithms. */
 export type PbftMisbehaviour = DoubleVote | HiddenBatch;
 
 /** Both algorithms have the same kinds of misbehaviour, each under codes of its own that never change. */
@@ -82,6 +83,7 @@ const readSlot = (values: readonly (Value | undefined)[], what: string): Slot =>
   };
 };
 
+/** Returns the kinds of proof of `pbft` or of `collector`, which differ in where they send votes. */
 export function pbftMisbehaviours(votes: VoteRouting): readonly MisbehaviourKind[] {
   const { prefix, codes } = names[votes];
   const doubleVote: MisbehaviourKind<DoubleVote> = {

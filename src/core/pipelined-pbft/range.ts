@@ -24,6 +24,7 @@ export interface BatchChain {
   readonly certificate: VoteCertificate | undefined;
 }
 
+/** Returns a range in the form in which it is encoded. */
 export function chainValue({ batches, certificate }: BatchChain): Value {
   return [
     batches.map(({ wire, parts }) => [wire, parts ?? null]),

@@ -23,7 +23,7 @@ test("a writer votes only once it withholds no file of an update, and has checke
     archive: { outcome: () => undefined },
     content: { fileLookup: () => undefined },
     decryptor: { whenDecrypted: async () => undefined },
-    state: () => ({ pending }),
+    state: () => ({ pending, commitChanges: limits.commitChanges }),
     takedowns: { isEmpty: false, isBarred: () => isWithheld },
     tasks: { run: (_: string, work: () => Promise<void>) => work() },
     fetcher: {

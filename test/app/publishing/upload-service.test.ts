@@ -205,6 +205,7 @@ test("a change list is checked and stored once, however often it is sent or its 
     blobs,
     writer,
     lists: new ChangeLists(blobs),
+    budget: () => state,
     takedowns: noTakedowns,
     renewLease: () => undefined,
   };

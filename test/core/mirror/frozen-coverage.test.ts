@@ -18,6 +18,7 @@ interface Exemption {
 
 const outside =
   "execution does not call it, but the bundler keeps all members of a class or object";
+const unreleased = "no release has protocol version 6";
 const splitEvidence = "no recorded split leaves out a convicted writer";
 
 /** By file. Code of an unreleased protocol version belongs here until its release records it. */
@@ -32,6 +33,8 @@ const exemptions: Readonly<Record<string, Exemption>> = {
     percentMin: 75,
   },
   "accountability/verdict": { reason: splitEvidence, neverRun: ["judge"] },
+  "committee/changes": { reason: unreleased, neverRun: ["budgetFault"] },
+  "committee/three-writers": { reason: unreleased, percentMin: 80 },
   "mirror/keys": {
     reason: outside,
     neverRun: ["knownSkips", "checkpoint", "hop", "fileAt", "fileNamed", "fileNames", "shortHash"],
@@ -51,6 +54,7 @@ const exemptions: Readonly<Record<string, Exemption>> = {
     percentMin: 75,
   },
   "mirror/tree/encoded-changes": { reason: outside, neverRun: ["get memoryBytes"], percentMin: 75 },
+  "mirror/update/commit-budget": { reason: unreleased, neverRun: ["refundChanges"] },
   "mirror/update/pending-updates": {
     reason: "only a bug makes the execution of an update throw",
     neverRun: ["#refuseSkipped"],

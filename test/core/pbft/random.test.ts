@@ -10,7 +10,7 @@ const withTwins = ["a conviction", ...always];
 for (const [writers, seeds, expected] of [
   [3, 10, always],
   [4, 40, withTwins],
-  [7, 10, withTwins],
+  [7, 18, withTwins],
 ] as const)
   test(`${writers} writers stay safe in chaos, and the honest ones alone then make progress`, async () => {
     const reached = new Set<string>();

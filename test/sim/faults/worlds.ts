@@ -53,7 +53,7 @@ export const epochSeeds = {
   absence: withEpochs(3, { stress: true, consensus: "pbft" }),
   "dag absence": withEpochs(3, { stress: true, consensus: "dag" }),
   "long absence": withEpochs(5, { stress: true, consensus: "pbft" }),
-  changes: withEpochs(106, { consensus: "pbft" }),
+  changes: withEpochs(106, { consensus: "pbft", protocol: 5 }),
   contest: withEpochs(14, { consensus: "pbft" }),
 } satisfies Record<string, Seed>;
 

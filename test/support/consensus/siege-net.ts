@@ -29,7 +29,13 @@ export class Siege {
 
   static async start(): Promise<Siege> {
     const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
-    const testnet = await createTestnet({ directory, writers: 4, readers: 0, logLevel: "warn" });
+    const testnet = await createTestnet({
+      directory,
+      writers: 4,
+      readers: 0,
+      logLevel: "warn",
+      consensus: "dag",
+    });
     const net = new Net(testnet, directory);
     const hosts = honest.map((name) => net.host(name));
     await Promise.all(hosts.map((host) => host.start()));

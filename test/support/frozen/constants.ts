@@ -49,7 +49,7 @@ async function declaredData(sourceDirectory: string): Promise<Constants> {
     dataIn(values[i], `${file} ${name.replace(/(?<=[a-z])\d$/, "")}`),
   );
   const isFrozen = (path: string): boolean => {
-    if (path.endsWith(" protocolVersions.newest")) return false;
+    if (/ (protocolVersions\.newest(Since)?|newestRules\.protocol)$/.test(path)) return false;
     // The bundle has all limits, also those that execution does not read.
     const [, limit] = /^base\/limits (limits\.\w+)/.exec(path) ?? [];
     return limit === undefined || new RegExp(`${limit}\\b`).test(bundle);

@@ -93,7 +93,10 @@ describe("what was written against a release works", () => {
         const members = await run(line);
         const recorded = lines[i + 1] ?? "";
         const known = recorded.startsWith("  ") ? recorded.trim().split(" ") : members;
-        const missing = known.filter((one) => !members.includes(one));
+        // Each algorithm has its own parameters, and the default algorithm has none.
+        const missing = known.filter(
+          (one) => !members.includes(one) && !one.includes("consensus.parameters."),
+        );
         assert.deepEqual(missing, [], `${line}: scripts of ${release} read these members`);
         updated.push(line, ...(known.length === 0 ? [] : [`  ${known.join(" ")}`]));
       }

@@ -218,58 +218,63 @@ for (const epochs of [0, 1])
     }
   });
 
-describe("four writers lose their states after the algorithm changed", () => {
-  let story: Story;
+for (const consensus of ["dag", "pbft"] as const)
+  describe(`four writers lose their states in an epoch of pbft after one of ${consensus}`, () => {
+    let story: Story;
 
-  before(async () => {
-    story = new Story(await startTuned({ writers: 4, readers: 0, logLevel: "info" }, () => ""));
-    await story.work();
-    await story.endEpoch(["--writers", "4", "--faults", "1", "--consensus", "pbft"]);
-    await story.work();
-  });
-  after(() => story.net.stop());
+    before(async () => {
+      story = new Story(
+        await startTuned({ writers: 4, readers: 0, logLevel: "info", consensus }, () => ""),
+      );
+      await story.work();
+      await story.endEpoch(["--writers", "4", "--faults", "1", "--consensus", "pbft"]);
+      await story.work();
+    });
+    after(() => story.net.stop());
 
-  test("all at once: they go on, and nobody contradicts itself", async () => {
-    const { net } = story;
-    await story.lose(net.writers);
-    await story.work();
-    for (const writer of net.writers) await story.isAllAt(writer);
-    await noEvidence(net);
-  });
+    test("all at once: they go on, and nobody contradicts itself", async () => {
+      const { net } = story;
+      await story.lose(net.writers);
+      await story.work();
+      for (const writer of net.writers) await story.isAllAt(writer);
+      await noEvidence(net);
+    });
 
-  test("one without its trail recovers from the others", async () => {
-    const victim = story.net.host("w1");
-    const state = dataOf(victim, "state");
-    await victim.end();
-    await rename(state, `${state}.old`);
-    // As release 72dbc73 leaves it: the mark beside the keys is empty.
-    const keys = join(victim.host.home, "config", "keys");
-    for (const name of await readdir(keys))
-      if (name.endsWith("-entered")) await writeFile(join(keys, name), "");
-    await story.lose([victim], ["epochs"]);
-    await until(() => /epochs is damaged, missing/.test(victim.log), 30_000, "it says why");
-    await story.work();
-    await story.isAllAt(victim);
-    await signs(victim);
-    // The old state no longer fits the log.
-    await victim.end();
-    await rm(state, { recursive: true });
-    await rename(`${state}.old`, state);
-    await refuses(victim, /is older than the log/);
-    await story.lose([victim]);
-    await story.isAllAt(victim);
-    await signs(victim);
-  });
+    test("one without its trail recovers from the others", async () => {
+      const victim = story.net.host("w1");
+      const state = dataOf(victim, "state");
+      await victim.end();
+      await rename(state, `${state}.old`);
+      // As release 72dbc73 leaves it: the mark beside the keys is empty.
+      const keys = join(victim.host.home, "config", "keys");
+      for (const name of await readdir(keys))
+        if (name.endsWith("-entered")) await writeFile(join(keys, name), "");
+      await story.lose([victim], ["epochs"]);
+      await until(() => /epochs is damaged, missing/.test(victim.log), 30_000, "it says why");
+      await story.work();
+      await story.isAllAt(victim);
+      await signs(victim);
+      // The old state no longer fits the log.
+      await victim.end();
+      await rm(state, { recursive: true });
+      await rename(`${state}.old`, state);
+      await refuses(victim, /is older than the log/);
+      await story.lose([victim]);
+      await story.isAllAt(victim);
+      await signs(victim);
+    });
 
-  test("one that lost its guard too does not sign on its own word", async () => {
-    const [victim, absent] = [story.net.host("w3"), story.net.host("w2")];
-    const guards = (await readdir(dataOf(victim, ""))).filter((name) => name.startsWith("guard-"));
-    await absent.end();
-    await story.lose([victim], ["state", ...guards]);
-    const { epoch, isSigning } = await victim.status();
-    assert.deepEqual({ epoch, isSigning }, { epoch: 1, isSigning: false });
-    await absent.start();
-    await story.work();
-    await story.isAllAt(victim);
+    test("one that lost its guard too does not sign on its own word", async () => {
+      const [victim, absent] = [story.net.host("w3"), story.net.host("w2")];
+      const guards = (await readdir(dataOf(victim, ""))).filter((name) =>
+        name.startsWith("guard-"),
+      );
+      await absent.end();
+      await story.lose([victim], ["state", ...guards]);
+      const { epoch, isSigning } = await victim.status();
+      assert.deepEqual({ epoch, isSigning }, { epoch: 1, isSigning: false });
+      await absent.start();
+      await story.work();
+      await story.isAllAt(victim);
+    });
   });
-});

@@ -393,8 +393,7 @@ export class HostStore {
       if (record === undefined) break;
       const { batch } = record;
       if (batch !== undefined && batch.index > executed) {
-        // If the state was lost or rewound, the log may skip batches. This host then requests the next ones from peers.
-        if (batch.index !== last + 1) break;
+        if (!this.#continues(last, batch)) break;
         last = batch.index;
       }
       this.#index.add(record, logged.position, executed);
@@ -402,6 +401,14 @@ export class HostStore {
     }
     this.#recoveredUntil = last;
     return records;
+  }
+
+  /**
+   * Whether a logged batch follows the one with the index `last`. If the state was lost or rewound, the log may skip
+   * batches, or go on with a later epoch, whose parts have other names here. This host then requests batches from peers.
+   */
+  #continues(last: number, batch: NonNullable<LogRecord["batch"]>): boolean {
+    return batch.index === last + 1 && (this.#isWriter || this.#index.hasParts(batch));
   }
 
   /**

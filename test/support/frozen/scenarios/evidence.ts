@@ -7,6 +7,8 @@ import {
 } from "../../../../src/core/accountability/index.ts";
 import { Author, defined } from "../../../../src/core/base/index.ts";
 import { decodeStateBody } from "../../../../src/core/mirror/index.ts";
+import { configOf, signVote } from "../../../../src/core/pbft/index.ts";
+import { votingConfigOf } from "../../../../src/core/pipelined-pbft/index.ts";
 import { viewChangeBytes } from "../../../../src/core/pipelined-pbft/view-change.ts";
 import { voteBytes } from "../../../../src/core/pipelined-pbft/vote.ts";
 import { misbehaviours } from "../../mirror/evidence-cases.ts";
@@ -55,6 +57,16 @@ function hiddenBatch({ network, signer }: Cast): Evidence {
   return { kind: "consensus", proof };
 }
 
+/** Two prepare votes of writer 1 in one round. */
+function conflictingVotes({ network, signer }: Cast): Evidence {
+  const config = configOf(votingConfigOf(network));
+  const context = { config, self: Author(1), sign: signer("w1 block").sign };
+  const vote = (text: string) =>
+    signVote({ phase: "prepare", height: 7, round: 0, digest: digestOf(text) } as const, context);
+  const proof = { kind: "conflicting-votes", votes: [vote("this"), vote("that")] };
+  return { kind: "consensus", proof };
+}
+
 export const evidenceScenarios: Readonly<Record<string, Scenario>> = {
   receiptsNameRefoundingMs: {
     play(world) {
@@ -74,6 +86,10 @@ export const evidenceScenarios: Readonly<Record<string, Scenario>> = {
   forgottenVotes: {
     genesis: { consensus: { algorithm: "pbft", parameters: {} } },
     play: (world) => accuse(world, hiddenBatch),
+  },
+  sequentialPbft: {
+    genesis: { consensus: { algorithm: "pbft", parameters: {} } },
+    play: (world) => accuse(world, conflictingVotes),
   },
   rivalEpochs: {
     play(world) {

@@ -1,6 +1,6 @@
 // Scenarios for the rules about grants and committees.
 
-import { defined, type PublicKey } from "../../../../src/core/base/index.ts";
+import { defined, limits, type PublicKey } from "../../../../src/core/base/index.ts";
 import { patternsDigest, signPolicy } from "../../../../src/core/mirror/index.ts";
 import { joinRequest } from "../../mirror/execution-fuzz/administrators.ts";
 import {
@@ -40,6 +40,22 @@ export const governanceScenarios: Readonly<Record<string, Scenario>> = {
     genesis: soleWriter,
     play(world) {
       for (let i = 0; i < 2; i++) world.change({ kind: "add", join: joinRequest(world) });
+      world.endEpoch();
+    },
+  },
+  threeRunDag: {
+    genesis: { ...soleWriter, consensus: { algorithm: "pbft", parameters: {} } },
+    play(world) {
+      for (const joining of [2, 1]) {
+        for (let i = 0; i < joining; i++) world.change({ kind: "add", join: joinRequest(world) });
+        world.endEpoch();
+      }
+    },
+  },
+  commitBudget: {
+    genesis: soleWriter,
+    play(world) {
+      for (const changes of [1, limits.changesMax]) world.change({ kind: "budget", changes });
       world.endEpoch();
     },
   },

@@ -76,6 +76,11 @@ export class LogIndex {
     this.#entries.push(encodeBatchEntry(index, { record, parts: positions }));
   }
 
+  /** Whether all parts of a batch are indexed. */
+  hasParts({ parts }: NonNullable<LogRecord["batch"]>): boolean {
+    return parts.every((name) => this.#positionInMemory(name) !== undefined);
+  }
+
   #positionInMemory(name: RecordName): Position | undefined {
     return this.#rounds.get(name.place)?.get(recordKey(name))?.position;
   }
