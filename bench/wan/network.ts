@@ -65,9 +65,9 @@ export class Network {
     return new Network(new Net({ ...testnet, hosts }, directory), links);
   }
 
-  /** Starts hosts, and waits until they answer. */
-  async start(hosts: readonly Host[]): Promise<void> {
-    for (const name of hosts) this.net.host(name).spawn(this.#links.on(name, []));
+  /** Starts hosts, and waits until they answer. `wrapper` is a program that runs each of them. */
+  async start(hosts: readonly Host[], wrapper: Command = []): Promise<void> {
+    for (const name of hosts) this.net.host(name).spawn(this.#links.on(name, wrapper));
     for (const name of hosts) {
       const host = this.net.host(name);
       const answers = async (): Promise<boolean> => (await host.tryStatus()) !== undefined;

@@ -1,3 +1,4 @@
+import { besideFaultyWriter } from "./faulty-writer.ts";
 import { fillOrder, throughAppender } from "./ordering.ts";
 import { publishInsertions, publishOne, publishTree } from "./publishing.ts";
 import { getFromMirrors, getTree, lookUp, newReader, throughLight } from "./reading.ts";
@@ -16,6 +17,7 @@ export const scenarios: ReadonlyMap<string, Scenario> = new Map([
   ["publish-large", publishTree("large")],
   ["publish-small", publishTree("small")],
   ["publish-one", publishOne],
+  ["faulty-writer", besideFaultyWriter],
   ["insertions", publishInsertions],
   ["get-medium", getTree("medium")],
   ["get-small", getTree("small")],

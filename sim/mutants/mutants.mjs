@@ -1190,6 +1190,18 @@ export const mutants = [
     says: "many publishers fill a commit",
   },
   {
+    file: "core/mirror/update/metered-nodes.js",
+    find: "this.#tentative.bytes += node.length;",
+    put: "",
+    says: "one update rewrites any number of nodes",
+  },
+  {
+    file: "core/mirror/execute.js",
+    find: "applied?.bytes ?? left.bytes",
+    put: "0",
+    says: "small updates rewrite any number of nodes in one commit",
+  },
+  {
     file: "core/mirror/update/commit-budget.js",
     find: " && changes <= times * this.#max.changes",
     put: "",

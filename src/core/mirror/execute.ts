@@ -42,8 +42,10 @@ import type { NodeReader } from "./tree/directory-node.ts";
 import type { Entry } from "./tree/entry.ts";
 import { isPlainTreeName, isStagingTreeName, isTreeName } from "./tree/path.ts";
 import { type HistoryWriter, recordingHistory } from "./tree/path-history.ts";
+import type { Applied } from "./tree/tree.ts";
 import { awaitsBuilders, isWitnessingStale } from "./update/builders.ts";
 import { isTooLong, PublishingBudget } from "./update/commit-budget.ts";
+import { MeteredNodes } from "./update/metered-nodes.ts";
 import { PendingUpdates } from "./update/pending-updates.ts";
 import { forbiddenPath, mayApprove, mayWrite, withApproval } from "./update/policy.ts";
 import {
@@ -77,6 +79,7 @@ export class Execution {
   readonly #batch: OrderedBatch;
   readonly #config: MirrorConfig;
   readonly #ledger: Ledger;
+  readonly #nodes: MeteredNodes;
   readonly #store: DirectoryStore;
   readonly #pending: PendingUpdates;
   readonly #notices: RecentNotices;
@@ -103,10 +106,9 @@ export class Execution {
     this.#ledger = ledger;
     this.#budget = new PublishingBudget(this.#ledger.state);
     this.#waste = new WasteBudget(ledger);
-    const read: NodeReader = (root) => ledger.get(stateKeys.node(root));
-    this.#store = new DirectoryStore(read, (root, node) =>
-      ledger.writes.set(stateKeys.node(root), node),
-    );
+    const read: NodeReader = (root) => this.#nodes.read(root);
+    this.#nodes = new MeteredNodes(ledger);
+    this.#store = new DirectoryStore(read, (root, node) => this.#nodes.write(root, node));
     this.#pending = new PendingUpdates({
       ledger,
       config,
@@ -403,9 +405,8 @@ export class Execution {
     if (this.#gate.isWaiting(update.id)) return;
     const changes = yield* this.#allowedChanges(update);
     if (changes === undefined || (yield* this.#gate.beginWait(update, changes))) return;
-    const applied = yield* this.#staging.apply(changes, (unused) =>
-      this.#budget.refundChanges(update.record.publisher, unused),
-    );
+    const applied = yield* this.#apply(update, changes);
+    if (applied === undefined) return;
     if (applied.kind === "conflict") {
       yield* this.#gate.onConflict(update, changes, applied.paths);
       return this.#pending.finish(update, "conflict", { conflicts: applied.paths });
@@ -438,6 +439,20 @@ export class Execution {
     this.#pending.finish(update, "published");
     this.#releases.onPublished(update, { approvedBy, treeExists: entry !== undefined });
     this.#pending.refuseDuplicates(original.record, builders);
+  }
+
+  /** Applies a list within the commit's budget of nodes; `undefined` if it refuses or defers the update instead. */
+  *#apply(update: SignedUpdate, changes: ChangeList): Executing<Applied | undefined> {
+    const { publisher } = update.record;
+    const left = this.#budget.nodeBytesLeft(publisher);
+    const refund = (unused: number): void => this.#budget.refundChanges(publisher, unused);
+    const applied = yield* this.#nodes.within(left.bytes, this.#staging.apply(changes, refund));
+    // Work that is abandoned is charged too.
+    this.#budget.takeNodeBytes(publisher, applied?.bytes ?? left.bytes);
+    if (applied !== undefined) return applied.result;
+    return left.isWhole
+      ? this.#pending.finish(update, "malformed")
+      : this.#refuseOrDefer(update, "busy");
   }
 
   /**

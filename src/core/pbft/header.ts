@@ -80,10 +80,16 @@ export function genesisHeader({ batchesBefore, genesisDigest, startMs, keys }: P
   };
 }
 
-/** The leaders of rounds 0 to n−1 after a header: the writers that follow its proposer, and then the demoted ones. */
+/**
+ * The leaders of rounds 0 to n−1 after a header: the writer that follows its proposer, the others, and then the demoted
+ * ones. Round 1 skips the leaders of the next heights. A failed round demotes nobody if its header is proposed again, so
+ * f faulty neighbours could otherwise fail f²/2 rounds in a row.
+ */
 function leadersAfter({ proposer, counts, demoted }: Header): readonly Author[] {
   const rotation = counts.map((_, i) => Author((proposer + 1 + i) % counts.length));
-  return [...rotation.filter((author) => !demoted.includes(author)), ...demoted];
+  const active = rotation.filter((author) => !demoted.includes(author));
+  const skip = Math.max(1, Math.floor((counts.length - 1) / 3));
+  return [...active.slice(0, 1), ...active.slice(skip), ...active.slice(1, skip), ...demoted];
 }
 
 /** The leader of a round of the height after `last`. */

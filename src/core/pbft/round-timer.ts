@@ -13,7 +13,7 @@ export const baseTimeoutMs = ({ leaderTimeoutMs }: Pacing): number =>
 /**
  * The timeout of a round. It doubles once f+1 different leaders have failed, and halves once f+1 have been quick, at
  * whatever heights. One of them is honest. So faulty leaders can neither lengthen the timeout, nor keep it too short for
- * honest ones. It also doubles if a quorum follows this writer out of a round only much later: their timeouts are longer.
+ * honest ones.
  */
 export class RoundTimer {
   readonly #f: number;
@@ -24,8 +24,6 @@ export class RoundTimer {
   readonly #quick = new Set<Author>();
   #doublings = 0;
   #startMs: number | undefined;
-  /** When this writer left its last round, while it waits for the next one to begin. */
-  #leftMs: number | undefined;
 
   constructor(f: number, pacing: Pacing) {
     this.#f = f;
@@ -43,21 +41,19 @@ export class RoundTimer {
     return this.#startMs !== undefined;
   }
 
-  /** Starts the timer of the current round. */
-  start(round: number, nowMs: number): void {
-    if (nowMs - (this.#leftMs ?? nowMs) > 2 * this.timeoutMs(round)) this.#adjust(1);
-    this.#startMs = nowMs;
+  /** Starts the timer of the current round, unless it is running. */
+  start(nowMs: number): void {
+    this.#startMs ??= nowMs;
   }
 
-  /** When the round ends; infinite before {@link start}. A leader that is absent gets only a short time to appear. */
-  endMs(round: number, { isAbsent }: { readonly isAbsent: boolean }): number {
-    const timeoutMs = isAbsent ? this.#pacing.leaderTimeoutMs : this.timeoutMs(round);
+  /** When the round ends; infinite before {@link start}. A hopeless one gets only the time for a link to return. */
+  endMs(round: number, { isHopeless }: { readonly isHopeless: boolean }): number {
+    const timeoutMs = isHopeless ? this.#pacing.leaderTimeoutMs : this.timeoutMs(round);
     return (this.#startMs ?? Number.POSITIVE_INFINITY) + timeoutMs;
   }
 
-  onFailed(leader: Author, nowMs: number): void {
+  onFailed(leader: Author): void {
     this.#startMs = undefined;
-    this.#leftMs = nowMs;
     if (this.#failed.add(leader).size > this.#f) this.#adjust(1);
   }
 
@@ -65,7 +61,6 @@ export class RoundTimer {
   onDecided(leader: Author | undefined, nowMs: number): void {
     const tookMs = nowMs - (this.#startMs ?? Number.NEGATIVE_INFINITY);
     this.#startMs = undefined;
-    this.#leftMs = undefined;
     if (leader === undefined) return;
     this.#failed.delete(leader);
     if (tookMs < this.timeoutMs(0) / 4 && this.#quick.add(leader).size > this.#f) this.#adjust(-1);

@@ -135,7 +135,7 @@ export class Voter {
     const isOver = outbox.nowMs >= this.#endMs;
     const next = Math.max(roundEnteredBy(config.f + 1, this.#received), isOver ? round + 1 : 0);
     if (next <= round) return;
-    this.#timer.onFailed(this.leader, outbox.nowMs);
+    this.#timer.onFailed(this.leader);
     if (this.leader === this.#deps.self && this.#state.prepare !== undefined)
       this.#deps.requests.backPressure.onRefused(outbox.nowMs);
     this.#take(changeRound(this.#state, next, this.#deps));
@@ -145,7 +145,25 @@ export class Voter {
     const { self, peers, isConvicted } = this.#deps;
     const { leader } = this;
     const isPresent = peers.get(leader)?.isRecovering === false && !isConvicted(leader);
-    return this.#timer.endMs(this.#state.round, { isAbsent: leader !== self && !isPresent });
+    return this.#timer.endMs(this.#state.round, {
+      isHopeless: (leader !== self && !isPresent) || this.#isDeserted,
+    });
+  }
+
+  /**
+   * Whether writers have left this round without a COMMIT, and the others that are linked are no quorum. Those that have
+   * left may have far shorter timeouts, and would wait for this writer's in every round.
+   */
+  get #isDeserted(): boolean {
+    const { config, peers, self } = this.#deps;
+    const { round } = this.#state;
+    const { roundChanges, commits } = this.#received;
+    const hasLeft = (author: Author): boolean =>
+      roundChanges.some(({ vote }) => vote.author === author && vote.round > round) &&
+      !commits.some((vote) => vote.author === author && vote.round === round);
+    const linked = [self, ...peers.linked];
+    const left = linked.filter(hasLeft).length;
+    return left > 0 && linked.length - left < config.quorum;
   }
 
   /** A later round begins once a quorum has entered it, so rounds stand still during an outage. */
@@ -159,7 +177,7 @@ export class Voter {
         : roundEnteredBy(config.quorum, this.#received) >= round ||
           (intact !== undefined && haveEntered(intact, round, this.#received));
     if ((hasBegun || prepared !== undefined) && !this.#timer.isRunning) {
-      this.#timer.start(round, outbox.nowMs);
+      this.#timer.start(outbox.nowMs);
       onChange();
     }
     outbox.wakeAt(this.#endMs);

@@ -1,9 +1,15 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits } from "../../../src/core/base/index.ts";
+import { type Digest, limits } from "../../../src/core/base/index.ts";
 import type { Signer } from "../../../src/core/crypto/index.ts";
-import { decodeState, encodeState, genesisState } from "../../../src/core/mirror/index.ts";
+import {
+  type Change,
+  decodeState,
+  encodeState,
+  genesisState,
+  stateKeys,
+} from "../../../src/core/mirror/index.ts";
 import { PublishingBudget } from "../../../src/core/mirror/update/commit-budget.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { group, held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
@@ -92,6 +98,32 @@ describe("what one commit may publish", () => {
       ...[0, 1, 2].map((author) => held(author, ...ids)),
     ]);
     assert.deepEqual(replica.outcomes(), ["malformed", "published", "busy"]);
+  });
+
+  test("small lists are charged for the nodes that they rewrite, and a refused one leaves none", () => {
+    const replica = newReplica();
+    const link = (path: string, bytes: number): Change => ({
+      path,
+      leaf: { kind: "link", target: path.padEnd(bytes, "x") },
+      expect: "anything",
+    });
+    const publish = (...lists: readonly Change[][]): void => {
+      const all = lists.map((changes) => update(replica, alice, changes));
+      const votes = [0, 1, 2].map((author) => held(author, ...all.map(({ id }) => id)));
+      replica.run([...all.map(({ message }) => message), ...votes]);
+    };
+    const nodes = () =>
+      [...replica.data.keys()].filter((key) => key.startsWith(stateKeys.node("" as Digest)));
+    publish(["a", "b", "c"].map((directory) => link(`${directory}/long`, 4000)));
+    // That is 10 kB of nodes: two of the directories.
+    replica.state = { ...replica.state, commitChanges: 20 };
+    const before = nodes();
+    publish([link("a/x", 1), link("b/x", 1), link("c/x", 1)]);
+    assert.deepEqual(nodes(), before);
+    publish([link("a/x", 1)], [link("b/x", 1)], [link("c/x", 1)]);
+    publish([link("c/x", 1)]);
+    const outcomes = ["malformed", "published", "published", "busy", "published"];
+    assert.deepEqual(replica.outcomes().slice(1), outcomes);
   });
 
   test("the budget survives a restart", () => {

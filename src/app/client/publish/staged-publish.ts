@@ -68,10 +68,26 @@ export async function publishStream(options: StreamOptions): Promise<Published> 
   const sender = new PartSender({ ...options, trust });
   const withheld = new Withheld();
   let terms: StagingTerms | undefined;
+  const fetchTerms = async (): Promise<StagingTerms> => {
+    terms ??= await fetchStagingTerms({ ...options, trust, publisher: options.signer.publicKey });
+    return terms;
+  };
+  /** Sends the last list. If that rewrites too much, it stages the first half. */
+  const finish = async (changes: readonly PlannedChange[]): Promise<Published> => {
+    try {
+      return await sender.finish([...withheld.batch.changes, ...changes]);
+    } catch (error) {
+      const known = canHalve(error, changes) ? await fetchTerms() : undefined;
+      if (known?.kind !== "possible") throw error;
+      const [first, second] = halves(changes);
+      await sender.stage(withheld.filter(first, known.isSigned));
+      return finish(second);
+    }
+  };
   let part = new Batch();
   for await (const change of options.changes) {
     if (!part.hasRoomFor(change, partBytes)) {
-      terms ??= await fetchStagingTerms({ ...options, trust, publisher: options.signer.publicKey });
+      terms = await fetchTerms();
       if (terms.kind === "possible") {
         await sender.stage(withheld.filter(part.changes, terms.isSigned));
         part = new Batch();
@@ -84,7 +100,19 @@ export async function publishStream(options: StreamOptions): Promise<Published> 
   }
   if (part.changes.length === 0)
     throw new CodedError("USAGE", "there is nothing to publish; pass at least one change");
-  return sender.finish([...withheld.batch.changes, ...part.changes]);
+  return finish(part.changes);
+}
+
+/**
+ * Whether a list was refused for the directory nodes that it rewrites, and can be split. Only execution knows their size,
+ * and nothing else makes a list of this client malformed.
+ */
+function canHalve(error: unknown, changes: readonly Change[]): boolean {
+  return changes.length > 1 && error instanceof RefusedError && error.code === "MALFORMED";
+}
+
+function halves<T>(items: readonly T[]): readonly [readonly T[], readonly T[]] {
+  return [items.slice(0, items.length >> 1), items.slice(items.length >> 1)];
 }
 
 function checkPartBytes(partBytes: number): void {
@@ -206,6 +234,13 @@ class PartSender {
 
   async stage(changes: readonly PlannedChange[]): Promise<void> {
     if (changes.length === 0) return;
+    await this.#stagePart(changes).catch(async (error: unknown) => {
+      if (!canHalve(error, changes)) throw error;
+      for (const half of halves(changes)) await this.stage(half);
+    });
+  }
+
+  async #stagePart(changes: readonly PlannedChange[]): Promise<void> {
     const { tree, baseHeight, onStaged } = this.#options;
     const stage = this.#stage;
     const name = stage?.name ?? stagingTreeName(tree, randomBytes(4).toString("hex").slice(1));

@@ -9,7 +9,7 @@ import {
 } from "../../base/index.ts";
 import type { Change } from "./changes.ts";
 import type { DirectoryStore } from "./directory.ts";
-import type { Directories } from "./directory-node.ts";
+import type { Child, Directories } from "./directory-node.ts";
 import { type Entry, fingerprint, type Leaf, sameLeaf } from "./entry.ts";
 
 /** How far the directories of a tree lead along a path. */
@@ -134,12 +134,7 @@ export function* applyingChanges(
   changes: readonly Change[],
 ): Steps<Applied> {
   const applier = new ChangeApplier(store.remembering());
-  const steps: Step[] = [];
-  for (const change of changes) {
-    yield stepWork;
-    steps.push({ change, names: change.path.split("/") });
-  }
-  const child = yield* applier.directory(root, steps, 0);
+  const child = yield* flattening(applier.directory(root, [...changes], 0));
   assert(applier.conflicts.length <= changes.length, "a change conflicts at most once");
   if (applier.conflicts.length > 0) {
     const paths = namedConflicts(applier.conflicts);
@@ -150,11 +145,55 @@ export function* applyingChanges(
 }
 
 /** Work of sorting one change into its directory, in the unit of {@link Steps}. */
-const stepWork = 0.2;
+const changeWork = 0.02;
+const changesPerStep = 1024;
 
-interface Step {
-  readonly change: Change;
-  readonly names: readonly string[];
+/** {@link Steps} that may also yield a subdirectory. They continue once it has its result. */
+type Walk<T> = Generator<number | Subdirectory, T, undefined>;
+
+interface Subdirectory {
+  readonly walk: Walk<Child | undefined>;
+  result?: Child | undefined;
+}
+
+/** Runs nested walks on a stack. With `yield*`, every step would pass through all directories above it. */
+function* flattening(walk: Walk<Child | undefined>): Steps<Child | undefined> {
+  const root: Subdirectory = { walk };
+  const stack = [root];
+  for (let top = stack.at(-1); top !== undefined; top = stack.at(-1)) {
+    const step = top.walk.next();
+    if (step.done === true) {
+      top.result = step.value;
+      stack.pop();
+    } else if (typeof step.value === "number") yield step.value;
+    else stack.push(step.value);
+  }
+  return root.result;
+}
+
+/** The change of a name itself, and the changes below it. */
+interface Group {
+  direct: Change | undefined;
+  readonly nested: Change[];
+}
+
+/** Groups changes by the name that begins at `offset` in their paths, in the order of first appearance. */
+function* groupingByName(
+  changes: readonly Change[],
+  offset: number,
+): Steps<ReadonlyMap<string, Group>> {
+  const groups = new Map<string, Group>();
+  for (const [i, change] of changes.entries()) {
+    if (i % changesPerStep === 0) yield changeWork * Math.min(changesPerStep, changes.length - i);
+    const slash = change.path.indexOf("/", offset);
+    const name = change.path.slice(offset, slash < 0 ? undefined : slash);
+    const group = groups.get(name) ?? { direct: undefined, nested: [] };
+    assert(slash >= 0 || group.direct === undefined, "a list changes each path once");
+    if (slash < 0) group.direct = change;
+    else group.nested.push(change);
+    groups.set(name, group);
+  }
+  return groups;
 }
 
 class ChangeApplier {
@@ -166,30 +205,19 @@ class ChangeApplier {
     this.#store = store;
   }
 
-  /** Applies the changes below a directory. Returns it, or `undefined` once it is empty. */
-  *directory(
-    root: Digest | undefined,
-    steps: readonly Step[],
-    depth: number,
-  ): Steps<{ root: Digest; count: number } | undefined> {
-    const groups = new Map<string, { direct: Change | undefined; nested: Step[] }>();
-    for (const step of steps) {
-      yield stepWork;
-      const name = step.names[depth] ?? "";
-      const group = groups.get(name) ?? { direct: undefined, nested: [] };
-      assert(step.names.length > depth, "a change is below its directory");
-      const isRepeated = step.names.length === depth + 1 && group.direct !== undefined;
-      assert(!isRepeated, "a list changes each path once");
-      if (step.names.length === depth + 1) group.direct = step.change;
-      else group.nested.push(step);
-      groups.set(name, group);
-    }
+  /**
+   * Applies the changes below a directory, whose path and slash are `offset` long. Returns it, or `undefined` once it is
+   * empty. Empties `changes`, so that the directories above a change do not each keep a list with it.
+   */
+  *directory(root: Digest | undefined, changes: Change[], offset: number): Walk<Child | undefined> {
+    const groups = yield* groupingByName(changes, offset);
+    changes.length = 0;
     const edits = new Map<string, Entry | undefined>();
     yield groups.size;
     const existing = yield* this.#store.getMany(root, groups.keys());
     for (const [name, group] of groups) {
       const old = existing.get(name);
-      const updated = yield* this.#entry(old, group, depth);
+      const updated = yield* this.#entry(old, group, offset + name.length + 1);
       if (old !== undefined || updated !== undefined) edits.set(name, updated);
     }
     return yield* this.#store.editing(root, edits);
@@ -198,15 +226,15 @@ class ChangeApplier {
   /** The entry of a name after the change of that exact path (`direct`) and the changes below it (`nested`). */
   *#entry(
     old: Entry | undefined,
-    { direct, nested }: { readonly direct: Change | undefined; readonly nested: readonly Step[] },
-    depth: number,
-  ): Steps<Entry | undefined> {
+    { direct, nested }: Group,
+    offset: number,
+  ): Walk<Entry | undefined> {
     assert(direct !== undefined || nested.length > 0, "a name is visited for some change");
     const isMet = direct === undefined || meetsExpectation(leafOf(old), direct);
     if (!isMet) this.conflicts.push(direct.path);
     if (old !== undefined && old.kind !== "directory" && direct === undefined)
       return this.#keepLeaf(old, nested);
-    const below = yield* this.#directoryAfter(old, nested, depth + 1);
+    const below = yield* this.#directoryAfter(old, nested, offset);
     if (below === undefined) return direct?.leaf;
     if (direct?.leaf !== undefined && isMet) this.conflicts.push(direct.path);
     return below;
@@ -215,19 +243,19 @@ class ChangeApplier {
   /** The directory after the changes below it; `undefined` if nothing is below it. */
   *#directoryAfter(
     old: Entry | undefined,
-    nested: readonly Step[],
-    depth: number,
-  ): Steps<Entry | undefined> {
+    nested: Change[],
+    offset: number,
+  ): Walk<Entry | undefined> {
     if (nested.length === 0) return old?.kind === "directory" ? old : undefined;
     const root = old?.kind === "directory" ? old.root : undefined;
-    const child = yield* this.directory(root, nested, depth);
-    return child && { kind: "directory", ...child };
+    const below: Subdirectory = { walk: this.directory(root, nested, offset) };
+    yield below;
+    return below.result && { kind: "directory", ...below.result };
   }
 
   /** Keeps a file or link. A change that puts something below it conflicts; a deletion there has nothing to do. */
-  #keepLeaf(old: Leaf, nested: readonly Step[]): Entry {
-    for (const { change } of nested)
-      if (change.leaf !== undefined) this.conflicts.push(change.path);
+  #keepLeaf(old: Leaf, nested: readonly Change[]): Entry {
+    for (const change of nested) if (change.leaf !== undefined) this.conflicts.push(change.path);
     return old;
   }
 }

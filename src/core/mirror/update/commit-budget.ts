@@ -6,11 +6,23 @@ import type { SignedUpdate } from "./update.ts";
 interface Usage {
   readonly bytes: number;
   readonly changes: number;
+  /** Of the directory nodes that applying them has written. */
+  readonly nodeBytes: number;
 }
 
 type Budgeted = Pick<MirrorState, "commitChanges">;
 
-const none: Usage = { bytes: 0, changes: 0 };
+const none: Usage = { bytes: 0, changes: 0, nodeBytes: 0 };
+
+/** A change in a large directory rewrites about this much, if many others are made with it. */
+const nodeBytesPerChange = 512;
+
+/** The directory nodes that one publisher can write in a commit, bytes. The largest budget has no such bound. */
+function nodeBytesMaxOf({ commitChanges }: Budgeted): number {
+  return commitChanges < limits.changesMax
+    ? nodeBytesPerChange * commitChanges
+    : Number.POSITIVE_INFINITY;
+}
 
 /** The longest change list that a network takes, bytes. It is in proportion to the changes. */
 export function listBytesMaxOf({ commitChanges }: Budgeted): number {
@@ -43,22 +55,39 @@ export class PublishingBudget {
   #total = none;
 
   constructor(state: Budgeted) {
-    this.#max = { bytes: listBytesMaxOf(state), changes: state.commitChanges };
+    this.#max = {
+      bytes: listBytesMaxOf(state),
+      changes: state.commitChanges,
+      nodeBytes: nodeBytesMaxOf(state),
+    };
   }
 
   /** Reserves budget for a list of `bytes` before it is read. Returns false if too little is left. */
   takeBytes(publisher: PublicKey, bytes: number): boolean {
-    return this.#take(publisher, { bytes, changes: 0 });
+    return this.#take(publisher, { ...none, bytes });
   }
 
   /** Reserves budget for the changes of a list. Returns false if too little is left. */
   takeChanges(publisher: PublicKey, changes: number): boolean {
-    return this.#take(publisher, { bytes: 0, changes });
+    return this.#take(publisher, { ...none, changes });
   }
 
   /** Returns what a publisher has reserved and not used. */
   refundChanges(publisher: PublicKey, changes: number): void {
-    this.#take(publisher, { bytes: 0, changes: -changes });
+    this.#take(publisher, { ...none, changes: -changes });
+  }
+
+  /** The bytes of nodes that a publisher can still write, and whether that is its whole budget. */
+  nodeBytesLeft(publisher: PublicKey): { readonly bytes: number; readonly isWhole: boolean } {
+    const { nodeBytes: max } = this.#max;
+    const own = this.#byPublisher.get(publisher) ?? none;
+    const bytes = Math.min(max - own.nodeBytes, 2 * max - this.#total.nodeBytes);
+    return { bytes, isWhole: bytes === max };
+  }
+
+  /** Charges at most {@link nodeBytesLeft}. */
+  takeNodeBytes(publisher: PublicKey, nodeBytes: number): void {
+    this.#take(publisher, { ...none, nodeBytes });
   }
 
   #take(publisher: PublicKey, more: Usage): boolean {
@@ -81,5 +110,9 @@ export class PublishingBudget {
 }
 
 function sum(a: Usage, b: Usage): Usage {
-  return { bytes: a.bytes + b.bytes, changes: a.changes + b.changes };
+  return {
+    bytes: a.bytes + b.bytes,
+    changes: a.changes + b.changes,
+    nodeBytes: a.nodeBytes + b.nodeBytes,
+  };
 }
