@@ -1197,7 +1197,7 @@ export const mutants = [
   },
   {
     file: "core/mirror/execute.js",
-    find: "applied?.bytes ?? left.bytes",
+    find: "done?.bytes ?? left",
     put: "0",
     says: "small updates rewrite any number of nodes in one commit",
   },

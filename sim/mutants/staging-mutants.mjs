@@ -30,8 +30,8 @@ export const stagingMutants = [
   },
   {
     file: "core/mirror/staging/staging.js",
-    find: "this.#store, merged.root, changes",
-    put: "this.#store, this.#rootOf(link.name), changes",
+    find: "applying(merged.root, changes",
+    put: "applying(this.#rootOf(link.name), changes",
     says: "a switch drops what others published meanwhile",
     test: "core/mirror/staging",
   },

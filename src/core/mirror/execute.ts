@@ -1,4 +1,4 @@
-import { assert, bigEndian, hasRule, limits } from "../base/index.ts";
+import { assert, bigEndian, hasRule, limits, type PublicKey, type Steps } from "../base/index.ts";
 import { configurationDigest } from "../committee/index.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
 import { EmbargoRelease } from "./embargo/embargo-release.ts";
@@ -443,16 +443,27 @@ export class Execution {
 
   /** Applies a list within the commit's budget of nodes; `undefined` if it refuses or defers the update instead. */
   *#apply(update: SignedUpdate, changes: ChangeList): Executing<Applied | undefined> {
-    const { publisher } = update.record;
-    const left = this.#budget.nodeBytesLeft(publisher);
-    const refund = (unused: number): void => this.#budget.refundChanges(publisher, unused);
-    const applied = yield* this.#nodes.within(left.bytes, this.#staging.apply(changes, refund));
-    // Work that is abandoned is charged too.
-    this.#budget.takeNodeBytes(publisher, applied?.bytes ?? left.bytes);
-    if (applied !== undefined) return applied.result;
-    return left.isWhole
-      ? this.#pending.finish(update, "malformed")
-      : this.#refuseOrDefer(update, "busy");
+    const original = this.#gate.signedBy(update);
+    const { publisher } = (original ?? update).record;
+    const { isWhole } = this.#budget.nodeBytesLeft(publisher);
+    const applied = yield* this.#staging.apply(changes, {
+      onUnused: (unused) => this.#budget.refundChanges(update.record.publisher, unused),
+      metered: (steps) => this.#metered(publisher, steps),
+    });
+    if (applied.kind !== "too-large") return applied;
+    if (!isWhole) return this.#refuseOrDefer(update, "busy");
+    if (applied.merged !== undefined) return { kind: "conflict", paths: applied.merged };
+    // No later commit has more room, so the writers must not sign its files again.
+    if (original !== undefined) this.#pending.finish(original, "malformed");
+    return this.#pending.finish(update, "malformed");
+  }
+
+  /** Charges a publisher for the nodes that some steps write, also if it abandons them. */
+  *#metered<T>(publisher: PublicKey, steps: Steps<T>): Steps<T | undefined> {
+    const left = this.#budget.nodeBytesLeft(publisher).bytes;
+    const done = yield* this.#nodes.within(left, steps);
+    this.#budget.takeNodeBytes(publisher, done?.bytes ?? left);
+    return done?.result;
   }
 
   /**

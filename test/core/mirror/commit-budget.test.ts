@@ -5,9 +5,12 @@ import { type Digest, limits } from "../../../src/core/base/index.ts";
 import type { Signer } from "../../../src/core/crypto/index.ts";
 import {
   type Change,
+  changesDigest,
   decodeState,
+  encodeChanges,
   encodeState,
   genesisState,
+  stagingTreeName,
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
 import { PublishingBudget } from "../../../src/core/mirror/update/commit-budget.ts";
@@ -124,6 +127,21 @@ describe("what one commit may publish", () => {
     publish([link("c/x", 1)]);
     const outcomes = ["malformed", "published", "published", "busy", "published"];
     assert.deepEqual(replica.outcomes().slice(1), outcomes);
+  });
+
+  test("a switch conflicts if its merge alone rewrites too many nodes", (t) => {
+    const replica = newReplica();
+    const publish = (changes: Change[], options = {}): void => {
+      const { id, message } = update(replica, alice, changes, options);
+      replica.run([message, ...[0, 1, 2].map((author) => held(author, id))]);
+    };
+    const [name, part] = [stagingTreeName("tree", "0000000"), [put("mine", "1")]];
+    publish(part, { tree: name });
+    publish([put("other", "1")]);
+    t.mock.method(PublishingBudget.prototype, "nodeBytesLeft", () => ({ bytes: 1, isWhole: true }));
+    const follows = changesDigest(encodeChanges({ tree: name, baseHeight: 0, changes: part }));
+    publish([put("last", "1")], { stage: { name, follows } });
+    assert.deepEqual(replica.outcomes(), ["published", "published", "conflict"]);
   });
 
   test("the budget survives a restart", () => {

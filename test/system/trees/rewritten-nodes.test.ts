@@ -1,7 +1,11 @@
 // Tier: ci
 import assert from "node:assert/strict";
+import { mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { test } from "node:test";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { type PlannedChange, publishStream } from "../../../src/app/client/publish/index.ts";
+import { defined } from "../../../src/core/base/index.ts";
 import { startNet } from "../../support/hosts/net.ts";
 import { publisherOf } from "../../support/mirror/publisher.ts";
 
@@ -28,4 +32,15 @@ test("a short list that rewrites more nodes than a commit allows is published in
   assert.equal(await publish(short, before), before + 2);
   for (const directory of ["d0", `d${directories - 1}`])
     assert.match(await net.must("ls", `t/${directory}`), /new/);
+
+  // The same holds if the writers must sign one of its files.
+  await net.must("key", "create", "k");
+  await net.must("key", "sign", "k", "t/*.iso", "--as", "minisign");
+  const source = join(net.directory, "source");
+  await mkdir(source);
+  await writeFile(join(source, "z.iso"), "image");
+  const local = defined((await scanDirectory(source)).get("z.iso"), "the image");
+  const image: PlannedChange = { path: "z.iso", leaf: local.leaf, expect: "anything", local };
+  await publish([...short.map(({ path }) => link(path, 41)), image], before + 2);
+  assert.match(await net.must("cat", "t/z.iso.minisig"), /trusted comment/);
 });

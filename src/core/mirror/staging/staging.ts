@@ -6,7 +6,7 @@ import type { Ledger } from "../ledger.ts";
 import type { Notice } from "../takedown/notices.ts";
 import { requiredWait } from "../threshold/signature-wait.ts";
 import { signingRules } from "../threshold/signing-rules.ts";
-import { type ChangeList, weighingChanges } from "../tree/changes.ts";
+import { type Change, type ChangeList, weighingChanges } from "../tree/changes.ts";
 import { collectingChanges } from "../tree/changes-between.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
 import { isStagingTreeName, releasedTreeName } from "../tree/path.ts";
@@ -23,6 +23,20 @@ const mergeMax = {
   changes: limits.stageMergeChangesMax,
   bytes: Math.floor((limits.changeListBytesMax * limits.stageMergeChangesMax) / limits.changesMax),
 };
+
+/** What the budget of a commit learns of {@link Staging.apply}, and allows it. */
+interface ApplyBudget {
+  /** Gets what a merge has left of {@link Staging.mergedChangesMax}. */
+  readonly onUnused: (changes: number) => void;
+  /** Runs steps; `undefined` if they write more nodes than are left. */
+  readonly metered: (steps: Steps<Applied>) => Steps<Applied | undefined>;
+}
+
+/** A list writes too many nodes. If its merge already does, `merged` names paths of that. */
+interface TooLarge {
+  readonly kind: "too-large";
+  readonly merged?: readonly string[];
+}
 
 /**
  * Large updates, from protocol version 3 on (`docs/decisions/65-staged-updates.md`). Each part is an update of a staging
@@ -119,25 +133,27 @@ export class Staging {
 
   /**
    * Applies any list that {@link refusal} allows. One that continues a stage starts from the staging tree, into which it
-   * first merges what others have published in the target since the last part. `onUnused` gets what the merge has left of
-   * {@link mergedChangesMax}.
+   * first merges what others have published in the target since the last part.
    */
   *apply(
     { tree, stage: link, changes }: ChangeList,
-    onUnused: (changes: number) => void,
-  ): Steps<Applied> {
+    { onUnused, metered }: ApplyBudget,
+  ): Steps<Applied | TooLarge> {
+    const applying = (root: Digest | undefined, list: readonly Change[]) =>
+      metered(applyingChanges(this.#store, root, list));
     const target = this.#rootOf(isStagingTreeName(tree) ? releasedTreeName(tree) : tree);
-    if (link === undefined) return yield* applyingChanges(this.#store, target, changes);
+    if (link === undefined) return (yield* applying(target, changes)) ?? { kind: "too-large" };
     const roots = { before: this.#stage(link.name).base, after: target };
     const { changes: others, isComplete } = yield* collectingChanges(this.#store, roots, mergeMax);
     const isWeighed = hasRule("commitBudget", this.#ledger.state);
     const weight = isWeighed ? yield* weighingChanges({ changes: others }) : 0;
-    if (!isComplete || weight > mergeMax.changes)
-      return { kind: "conflict", paths: namedConflicts(others.map(({ path }) => path)) };
+    const paths = namedConflicts(others.map(({ path }) => path));
+    if (!isComplete || weight > mergeMax.changes) return { kind: "conflict", paths };
     if (isWeighed && roots.before !== roots.after) onUnused(mergeMax.changes - weight);
-    const merged = yield* applyingChanges(this.#store, this.#rootOf(link.name), others);
+    const merged = yield* applying(this.#rootOf(link.name), others);
+    if (merged === undefined) return { kind: "too-large", merged: paths };
     if (merged.kind === "conflict") return merged;
-    return yield* applyingChanges(this.#store, merged.root, changes);
+    return (yield* applying(merged.root, changes)) ?? { kind: "too-large" };
   }
 
   /**
