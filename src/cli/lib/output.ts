@@ -104,9 +104,10 @@ export function printTable(head: readonly string[], rows: readonly (readonly str
   );
   // The last column needs no padding.
   const colWidths = widths.slice(0, -1).map((width) => width + 2);
-  const layout = rows.length > rowsAtOnce ? { colWidths } : {};
+  // A table writes the width of its last column into the list, which would cut off the cells of later ones.
+  const layout = () => (rows.length > rowsAtOnce ? { colWidths: [...colWidths] } : {});
   for (let i = 0; i === 0 || i < cells.length; i += rowsAtOnce)
-    printRows(i === 0 ? head : [], cells.slice(i, i + rowsAtOnce), layout);
+    printRows(i === 0 ? head : [], cells.slice(i, i + rowsAtOnce), layout());
 }
 
 /** Upper bound of the terminal columns that a text takes: a character beyond Latin may take two. */
