@@ -35,6 +35,7 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   "accountability/verdict": { reason: splitEvidence, neverRun: ["judge"] },
   "committee/changes": { reason: unreleased, neverRun: ["budgetFault"] },
   "committee/three-writers": { reason: unreleased, percentMin: 80 },
+  "mirror/execute": { reason: unreleased, neverRun: ["onUnused"] },
   "mirror/keys": {
     reason: outside,
     neverRun: ["knownSkips", "checkpoint", "hop", "fileAt", "fileNamed", "fileNames", "shortHash"],
@@ -55,6 +56,7 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   },
   "mirror/tree/encoded-changes": { reason: outside, neverRun: ["get memoryBytes"], percentMin: 75 },
   "mirror/update/commit-budget": { reason: unreleased, neverRun: ["refundChanges"] },
+  "mirror/update/metered-nodes": { reason: unreleased, percentMin: 55 },
   "mirror/update/pending-updates": {
     reason: "only a bug makes the execution of an update throw",
     neverRun: ["#refuseSkipped"],
