@@ -10,9 +10,9 @@ const sampled = (says, find, put, file) => ({
   ...explored(says, find, put, file),
   test: "core/pbft/random",
 });
-const fetched = (says, find, put) => ({
-  ...explored(says, find, put, "fetcher"),
-  test: "core/pbft/fetcher",
+const tested = (says, find, put, file) => ({
+  ...explored(says, find, put, file),
+  test: `core/pbft/${file}`,
 });
 
 export const pbftMutants = [
@@ -85,16 +85,22 @@ export const pbftMutants = [
     "0",
     "voter",
   ),
-  sampled(
+  tested(
     "a recovering writer seconds one intact writer alone",
     "digests.every((digest) => digest === digests[0])",
     "true",
     "seconding",
   ),
-  fetched(
+  tested(
     "an author that sits on a fetch delays the fetch for a header",
     "`${request.isNamed} ${request.digest}`",
     "request.digest",
+    "fetcher",
   ),
-  fetched("a slow source is asked as early as a fast one", "this.#tookMs.get(peer) ?? 0", "0"),
+  tested(
+    "a slow source is asked as early as a fast one",
+    "this.#tookMs.get(peer) ?? 0",
+    "0",
+    "fetcher",
+  ),
 ];
