@@ -53,8 +53,8 @@ export function withLeaf(
 /** Collects the effects of one batch: the new state, writes to the store, and events. They take effect atomically. */
 export class Ledger {
   /**
-   * Bound: the writes of one batch, which `PublishingBudget` limits to change lists of 256 MiB and a million changes
-   * per publisher, and twice that in total.
+   * Bound: the writes of one batch, which `PublishingBudget` limits to the network's budget of a commit per publisher,
+   * and twice that in total.
    */
   readonly writes: Map<string, Uint8Array | undefined> = new KeySpaceMap();
   /** Bound: a few events per message of one commit (`commitBytesMax`). */

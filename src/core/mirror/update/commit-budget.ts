@@ -6,7 +6,7 @@ import type { SignedUpdate } from "./update.ts";
 interface Usage {
   readonly bytes: number;
   readonly changes: number;
-  /** Of the directory nodes that applying them has written. */
+  /** The size of the directory nodes that they have written. */
   readonly nodeBytes: number;
 }
 
