@@ -69,6 +69,10 @@ export class SimStateStore implements StateStore {
     return Array.from(this.range(range), ([key]) => key);
   }
 
+  drained(): Promise<void> {
+    return Promise.resolve();
+  }
+
   async flushed(): Promise<void> {
     this.#flush(this.#pending.length);
   }

@@ -153,6 +153,7 @@ export class RegisterHost {
       range: (range) => store.range(range),
       keys: (range) => store.keys(range),
       write: (...parts) => (isOver() ? undefined : store.write(...parts)),
+      drained: () => store.drained(),
       flushed: async () => {
         await this.#world.sleep(this.#world.random.below(4));
         if (isOver()) return new Promise(() => undefined);

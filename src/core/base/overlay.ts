@@ -14,7 +14,18 @@ export class Overlay<V> {
    * once they are written.
    */
   readonly #layers: Layer<V>[] = [];
+  readonly #weigh: ((value: V) => number) | undefined;
   #size = 0;
+  #weight = 0;
+
+  constructor(weigh?: (value: V) => number) {
+    this.#weigh = weigh;
+  }
+
+  /** The sum of `weigh` over all values that were added, replaced ones included. */
+  get weight(): number {
+    return this.#weight;
+  }
 
   /** Number of entries in all layers. A key may count several times. */
   get size(): number {
@@ -25,12 +36,16 @@ export class Overlay<V> {
     if (entries instanceof Map && entries.size >= largeSize) {
       this.#layers.push(new Layer(entries, true));
       this.#size += entries.size;
+      if (this.#weigh) for (const value of entries.values()) this.#weight += this.#weigh(value);
       this.#assertSize();
       return;
     }
     const top = this.#writableTop();
     this.#size -= top.size;
-    for (const [key, value] of entries) top.set(key, value);
+    for (const [key, value] of entries) {
+      top.set(key, value);
+      this.#weight += this.#weigh?.(value) ?? 0;
+    }
     this.#size += top.size;
     this.#assertSize();
   }
@@ -69,6 +84,7 @@ export class Overlay<V> {
   clear(): void {
     this.#layers.length = 0;
     this.#size = 0;
+    this.#weight = 0;
   }
 }
 

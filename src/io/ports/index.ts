@@ -126,6 +126,8 @@ export interface StateStore {
   }): Iterable<readonly [string, Uint8Array]>;
   /** The keys of a range, in ascending order. No value is read. */
   keys(range: { readonly start: string; readonly end: string }): readonly string[];
+  /** Back-pressure: resolves once the entries that wait in memory are few, or cannot be written now. Never rejects. */
+  drained(): Promise<void>;
   /** Resolves when everything written so far is durable. After a rejection with DISK_FULL, the store goes on. */
   flushed(): Promise<void>;
   /** Takes a snapshot. Nothing may be written until it resolves. */

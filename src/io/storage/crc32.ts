@@ -19,6 +19,8 @@ function load(): Crc32 {
 
 /** zlib's CRC-32. Where a library has the processor's instructions for it, this takes a quarter of the time. */
 export function crc32(bytes: Uint8Array | string, before = 0): number {
+  // An empty buffer may have no address, for which zlib returns 0.
+  if (bytes.length === 0) return before;
   if (typeof bytes === "string" || bytes.length < acceleratedBytesMin)
     return portable(bytes, before);
   accelerated ??= load();

@@ -61,12 +61,12 @@ export class StateDatabase {
    * Runs `work` in one transaction, possibly twice. The library caches its list of free pages, and refuses a commit
    * that uses up the cached list and then returns a page to it. The refusal writes nothing, and drops the cache.
    */
-  transact(work: () => void): void {
+  transact<T>(work: () => T): T {
     try {
-      this.lmdb.transactionSync(work);
+      return this.lmdb.transactionSync(work);
     } catch (error) {
       if (!String(error).includes("MDB_BAD_TXN")) throw error;
-      this.lmdb.transactionSync(work);
+      return this.lmdb.transactionSync(work);
     }
   }
 

@@ -12,12 +12,20 @@ import {
   type StateValue,
   StorageError,
 } from "../ports/index.ts";
-import { commitEntries, dissolveRuns, type StateStoreOptions } from "./state-commit.ts";
+import {
+  defaultLayout,
+  dissolveRuns,
+  memoryOf,
+  StateCommit,
+  type StateStoreOptions,
+} from "./state-commit.ts";
 import { StateDatabase } from "./state-database.ts";
 import { WritingThread } from "./state-thread.ts";
 import { StoredEntries } from "./stored-entries.ts";
 
 type Entries = Overlay<StateValue>;
+
+const noEntries = (): Entries => new Overlay(memoryOf);
 
 function resolveValue(value: StateValue): Uint8Array | undefined {
   return typeof value === "function" ? value() : value;
@@ -81,6 +89,8 @@ const inlineMax = 4096;
  * burst continues, starting the worker thread pays off.
  */
 const burst = { entries: 512, first: 2 };
+/** Memory of uncommitted entries above which {@link LmdbStateStore.drained} waits, bytes. Several ordinary commits fit. */
+const backlogBytesMax = 32 * 1024 * 1024;
 /** Delay until pending entries are committed, milliseconds. */
 const commitDelayMs = 1000;
 /** A commit is estimated to need a page for each entry, and some more. */
@@ -102,12 +112,12 @@ export class LmdbStateStore implements StateStore {
   #stored: StoredEntries;
   readonly #writer: WritingThread;
   /**
-   * Entries for the next transaction. Bound: `inlineMax` (4096) entries or one second; while the worker thread commits,
-   * whatever is executed in the meantime.
+   * Entries for the next commit. Bound: `inlineMax` (4096) entries or one second; while the worker thread commits,
+   * `backlogBytesMax` and one batch, since execution waits for {@link drained}.
    */
-  #pending: Entries = new Overlay();
-  /** Entries that the worker thread is committing. Bound: one transaction; emptied once it is durable. */
-  #committing: Entries = new Overlay();
+  #pending: Entries = noEntries();
+  /** Entries that the worker thread is committing. Bound: one commit; emptied once it is durable. */
+  #committing: Entries = noEntries();
   #threadCommit: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #failure: StorageError | undefined;
@@ -142,9 +152,15 @@ export class LmdbStateStore implements StateStore {
    * Commits a large set of entries now, and a small one later: more may follow, and then all go to the worker thread.
    */
   #scheduleCommit(): void {
-    if (this.#pending.size > (this.#isFull ? full.entriesMax : inlineMax)) this.#commit();
+    if (this.#isFull ? this.#pending.size > full.entriesMax : this.#isLarge(inlineMax))
+      this.#commit();
     else if (this.#pending.size > 0)
       this.#timer ??= setTimeout(() => this.#commitOnTimer(), commitDelayMs);
+  }
+
+  #isLarge(entriesMax: number): boolean {
+    const { stepBytes } = this.#options.layout ?? defaultLayout;
+    return this.#pending.size > entriesMax || this.#pending.weight > stepBytes;
   }
 
   /** Commits from the timer. A failure is thrown by the next write. */
@@ -157,7 +173,7 @@ export class LmdbStateStore implements StateStore {
   }
 
   /**
-   * Commits all pending entries in one transaction. If the worker thread is committing, they follow when it is done.
+   * Commits all pending entries atomically. If the worker thread is committing, they follow when it is done.
    */
   #commit(inlineLimit = inlineMax): void {
     clearTimeout(this.#timer);
@@ -167,7 +183,7 @@ export class LmdbStateStore implements StateStore {
     if (this.#isFull) return this.#postpone();
     this.#burstLength = this.#pending.size > burst.entries ? this.#burstLength + 1 : 0;
     // The worker thread opens the database by its path.
-    if (this.#pending.size > inlineLimit && this.#pinned.isUnchanged) this.#commitInThread();
+    if (this.#isLarge(inlineLimit) && this.#pinned.isUnchanged) this.#commitInThread();
     else this.#commitInline();
   }
 
@@ -203,7 +219,7 @@ export class LmdbStateStore implements StateStore {
   #commitInline(): void {
     try {
       this.#pinned.verify();
-      commitEntries(this.#database, () => resolveEntries(this.#pending), this.#options);
+      new StateCommit(this.#database, this.#options).finish(resolveEntries(this.#pending));
       this.#stored.refresh();
       this.#pending.clear();
     } catch (error) {
@@ -214,7 +230,7 @@ export class LmdbStateStore implements StateStore {
 
   #commitInThread(): void {
     this.#committing = this.#pending;
-    this.#pending = new Overlay();
+    this.#pending = noEntries();
     this.#threadCommit = this.#writer
       .write(resolveEntries(this.#committing))
       .then(
@@ -222,12 +238,12 @@ export class LmdbStateStore implements StateStore {
           // Otherwise the main thread would keep reading the state from before the commit.
           this.#database.lmdb.resetReadTxn();
           this.#stored.refresh();
-          this.#committing = new Overlay();
+          this.#committing = noEntries();
         },
         (error) => {
           if (!this.#isOutOfSpace(error)) return void this.#recordFailure(error);
           this.#committing.add(this.#pending.entries());
-          [this.#pending, this.#committing, this.#isFull] = [this.#committing, new Overlay(), true];
+          [this.#pending, this.#committing, this.#isFull] = [this.#committing, noEntries(), true];
         },
       )
       .finally(() => {
@@ -304,6 +320,12 @@ export class LmdbStateStore implements StateStore {
     const entries = this.#committing.between(start, end);
     for (const [key, value] of this.#pending.between(start, end)) entries.set(key, value);
     return [...entries];
+  }
+
+  async drained(): Promise<void> {
+    const isBehind = (): boolean =>
+      this.#pending.weight + this.#committing.weight > backlogBytesMax;
+    while (this.#threadCommit !== undefined && isBehind()) await this.#threadCommit;
   }
 
   async flushed(): Promise<void> {

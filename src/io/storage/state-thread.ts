@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import { CodedError } from "../../core/base/index.ts";
-import type { StateStoreOptions } from "./state-commit.ts";
+import { defaultLayout, memoryOf, type StateStoreOptions } from "./state-commit.ts";
 import type { EntryBatch } from "./state-database.ts";
 
 type Entry = readonly [string, Uint8Array | undefined];
@@ -15,7 +15,7 @@ const entriesPerMessage = 1024;
 const idleMs = 5000;
 
 /**
- * A worker thread that writes many entries in one transaction, which would block the event loop for seconds. A batch must
+ * A worker thread that writes many entries in one commit, which would block the event loop for seconds. A commit must
  * be atomic: `lmdb`'s queued writes use several transactions, and its asynchronous ones hang if other work intervenes.
  * The thread exits after it has been idle for a while.
  */
@@ -31,16 +31,21 @@ export class WritingThread {
     this.#options = options;
   }
 
-  /** Writes entries in one transaction, and resolves when they are durable. Await it before the next call. */
+  /** Writes entries in one commit, and resolves when they are durable. Await it before the next call. */
   async write(entries: Iterable<Entry>): Promise<void> {
     clearTimeout(this.#idleTimer);
     const thread = this.#thread ?? this.#start();
+    const { stepBytes } = this.#options.layout ?? defaultLayout;
+    const rest = entries[Symbol.iterator]();
+    thread.ref();
     try {
-      const written = awaitCommit(thread);
-      // The rejection is handled below, after the last message.
-      written.catch(() => undefined);
-      await sendEntries(thread, entries);
-      await written;
+      for (let isDone = false; !isDone; ) {
+        const written = awaitTransaction(thread);
+        // The rejection is handled below, after the last message.
+        written.catch(() => undefined);
+        isDone = await sendStep(thread, rest, stepBytes);
+        await written;
+      }
     } catch (error) {
       // If sending failed, the thread would wait forever.
       this.#thread = undefined;
@@ -86,18 +91,30 @@ export class WritingThread {
   }
 }
 
-/** Sends the entries in several messages, and yields to the event loop between them. */
-async function sendEntries(thread: Worker, entries: Iterable<Entry>): Promise<void> {
-  thread.ref();
+/**
+ * Sends the entries of one transaction in several messages, and yields to the event loop between them. Returns whether
+ * they were the last.
+ */
+async function sendStep(
+  thread: Worker,
+  rest: Iterator<Entry>,
+  stepBytes: number,
+): Promise<boolean> {
   let batch: Entry[] = [];
-  for (const entry of entries) {
-    if (batch.push(entry) < entriesPerMessage) continue;
+  let bytes = 0;
+  while (bytes < stepBytes) {
+    const next = rest.next();
+    if (next.done === true) break;
+    bytes += memoryOf(next.value[1]);
+    if (batch.push(next.value) < entriesPerMessage) continue;
     sendBatch(thread, batch);
     batch = [];
     await setImmediate();
   }
   sendBatch(thread, batch);
-  thread.postMessage("write");
+  const isDone = bytes < stepBytes;
+  thread.postMessage(isDone ? "finish" : "step");
+  return isDone;
 }
 
 function sendBatch(thread: Worker, entries: readonly Entry[]): void {
@@ -111,8 +128,8 @@ function sendBatch(thread: Worker, entries: readonly Entry[]): void {
   thread.postMessage(batch, [bytes.buffer]);
 }
 
-/** Resolves when the thread has written everything. */
-function awaitCommit(thread: Worker): Promise<void> {
+/** Resolves when the thread's next transaction is durable. */
+function awaitTransaction(thread: Worker): Promise<void> {
   return new Promise((resolve, reject) => {
     const onExit = (code: number): void =>
       reject(new CodedError("STORAGE_WRITE_FAILED", `the writing thread ended with code ${code}`));

@@ -85,6 +85,7 @@ describe("the register service of a host", () => {
       range: (range) => memory.range(range),
       keys: (range) => memory.keys(range),
       write: (...parts) => memory.write(...parts),
+      drained: () => memory.drained(),
       flushed: () => busy.then(() => memory.flushed()),
       frozen: () => memory.frozen(),
       close: () => memory.close(),

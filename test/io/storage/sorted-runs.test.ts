@@ -5,9 +5,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, type TestContext, test } from "node:test";
+import { Worker } from "node:worker_threads";
 import { Prng } from "../../../src/core/base/index.ts";
 import { type LmdbStateStore, openStateStore } from "../../../src/io/storage/index.ts";
-import { commitEntries } from "../../../src/io/storage/state-commit.ts";
+import { StateCommit } from "../../../src/io/storage/state-commit.ts";
 import { StateDatabase } from "../../../src/io/storage/state-database.ts";
 import { StoredEntries } from "../../../src/io/storage/stored-entries.ts";
 import { seedOf } from "../../support/seed.ts";
@@ -18,7 +19,9 @@ const layout = {
   sectionBytes: 1024,
   smallBytes: 512,
   fanIn: 3,
+  stepBytes: 2 ** 30,
 };
+const options = { hashedSpaces: ["b"], layout };
 const hex = (n: number): string => createHash("sha256").update(`${n}`).digest("hex").slice(0, 24);
 const texts = (entries: Iterable<readonly [string, Uint8Array]>): string[][] =>
   Array.from(entries, ([key, value]) => [key, Buffer.from(value).toString()]);
@@ -27,8 +30,8 @@ const all = { start: "a", end: "z" };
 describe("a state store with sorted runs", () => {
   let directory: string;
   let store: LmdbStateStore;
-  const open = (): Promise<LmdbStateStore> =>
-    openStateStore(directory, { hashedSpaces: ["b", "p"], layout });
+  const open = (stepBytes = layout.stepBytes): Promise<LmdbStateStore> =>
+    openStateStore(directory, { hashedSpaces: ["b", "p"], layout: { ...layout, stepBytes } });
 
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), "smalti-runs-"));
@@ -46,12 +49,12 @@ describe("a state store with sorted runs", () => {
   }
 
   /** Runs `work` on the database of the closed store, and opens the store again. */
-  async function onDisk<T>(work: (database: StateDatabase) => T): Promise<T> {
+  async function onDisk<T>(work: (database: StateDatabase) => T, stepBytes?: number): Promise<T> {
     await store.close();
     const database = new StateDatabase(directory);
     const result = work(database);
     await database.lmdb.close();
-    store = await open();
+    store = await open(stepBytes);
     return result;
   }
   const pageIds = ({ lmdb }: StateDatabase): number[] =>
@@ -112,7 +115,8 @@ describe("a state store with sorted runs", () => {
       const rest = texts({ [Symbol.iterator]: () => begun });
       assert.deepEqual(head.done === true ? [] : [...texts([head.value]), ...rest], then);
       frozen.close();
-      if (round % 3 === 2) await onDisk(() => undefined);
+      // From here on, a commit of more than about 20 entries takes several transactions.
+      if (round % 3 === 2) await onDisk(() => undefined, 5000);
     }
     assert.ok((await onDisk(pageIds)).length > 20);
     await store.dissolveRuns();
@@ -211,7 +215,7 @@ describe("a state store with sorted runs", () => {
           { length: count },
           (_, i) => [`b/${hex(first + i)}`, Uint8Array.of(1)] as const,
         );
-        commitEntries(database, () => entries, { hashedSpaces: ["b"], layout });
+        new StateCommit(database, options).finish(entries);
       };
       add(0, 50);
       const stale = new StoredEntries(database);
@@ -220,6 +224,45 @@ describe("a state store with sorted runs", () => {
       assert.equal(database.manifest()?.spaces["b"]?.runs.length, 1, "the first run is replaced");
       assert.ok(stale.get(`b/${hex(49)}`));
     }));
+
+  for (const stored of [0, 20, 2000])
+    test(`the steps of a commit change nothing before its end, in a store of ${stored} entries`, async () => {
+      for (let i = 0; i < stored; i += 20) await commit(i, 20, Uint8Array.of(1));
+      const before = texts(store.range(all));
+      const left = await onDisk((database) => {
+        const interrupted = new StateCommit(database, options);
+        const reader = new StoredEntries(database);
+        for (let step = 0; step < 30; step++) {
+          const keys = Array.from({ length: 100 }, (_, i) => `b/${hex(100 * step + i)}`);
+          interrupted.step([
+            ...keys.map((key, i) => [key, i % 2 ? undefined : Uint8Array.of(2)] as const),
+            [`c/${step}`, Uint8Array.of(2)],
+          ]);
+          assert.deepEqual(texts(reader.range(all)), before);
+        }
+        return pageIds(database).length;
+      });
+      assert.deepEqual(texts(store.range(all)), before);
+      await commit(5000, 1, Uint8Array.of(3));
+      assert.equal(texts(store.range(all)).length, stored + 1);
+      const { nextId = 0 } = (await onDisk((database) => database.manifest())) ?? {};
+      const ids = await onDisk(pageIds);
+      assert.ok(ids.length < left && ids.every((id) => id < nextId), "its pages are removed");
+    });
+
+  test("a large commit takes many transactions, and holds back whoever waits for the store", async (t) => {
+    await onDisk(() => undefined, 2 ** 20);
+    const sent = t.mock.method(Worker.prototype, "postMessage").mock;
+    const count = (message: string): number =>
+      sent.calls.filter((call) => call.arguments[0] === message).length;
+    const value = new Uint8Array(2 ** 16);
+    store.write(Array.from({ length: 640 }, (_, i) => [`b/${hex(i)}`, value]));
+    await store.drained();
+    assert.deepEqual([count("step"), count("finish")], [40, 1]);
+    store.write(Array.from({ length: 64 }, (_, i) => [`b/${hex(i)}`, value]));
+    await store.drained();
+    assert.equal(count("finish"), 1, "a small backlog holds back nobody");
+  });
 
   test("repeats a commit that the library's list of free pages refused, once", async (t) => {
     await onDisk((database) => {
@@ -235,7 +278,7 @@ describe("a state store with sorted runs", () => {
       function* entries(): Generator<readonly [string, Uint8Array]> {
         for (let i = 0; i < 100; i++) yield [`${"ab"[i % 2]}/${hex(i)}`, Uint8Array.of(1)];
       }
-      const write = (): void => commitEntries(database, entries, { hashedSpaces: ["b"], layout });
+      const write = (): void => new StateCommit(database, options).finish(entries());
       write();
       refusals = 2;
       assert.throws(write, /MDB_BAD_TXN/);

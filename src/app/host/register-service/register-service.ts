@@ -288,6 +288,7 @@ function withFatalErrors(
     range: (range) => store.range(range),
     keys: (range) => guarded(() => store.keys(range)),
     write: (...args) => guarded(() => store.write(...args)),
+    drained: () => store.drained(),
     flushed: () => reserve.retryWhileFull(() => store.flushed()).catch(crash),
     frozen: () => store.frozen(),
     close: () => store.close(),

@@ -1,4 +1,4 @@
-import type { Digest, Steps } from "../../base/index.ts";
+import { type Digest, detachView, type Steps } from "../../base/index.ts";
 import { stateKeys } from "../keys.ts";
 import type { Ledger } from "../ledger.ts";
 
@@ -22,7 +22,8 @@ export class MeteredNodes {
     return this.#tentative?.nodes.get(root) ?? this.#ledger.get(stateKeys.node(root));
   }
 
-  write(root: Digest, node: Uint8Array): void {
+  write(root: Digest, encoded: Uint8Array): void {
+    const node = detachView(encoded);
     if (this.#tentative === undefined)
       return void this.#ledger.writes.set(stateKeys.node(root), node);
     this.#tentative.bytes += node.length;

@@ -18,32 +18,49 @@ export type RunLayout = RunSizes & Tiers;
 
 /** Bytes by which each merge advances, per byte that its space receives. It ends before its tier is full again. */
 const mergeRate = 2;
-/** A transaction removes up to `least` obsolete pages, and `perWritten` more for each page that it writes. */
+/** A commit removes up to `least` obsolete pages, and `perWritten` more for each page that it writes. */
 const removals = { least: 256, perWritten: 2 };
 
+/** The runs of a commit that is in progress. No reader sees them before {@link publishRuns}. */
+export interface DraftRuns extends Pick<Manifest, "nextId" | "spaces"> {
+  /** Roots of the runs that the commit has replaced. */
+  readonly replaced: readonly number[];
+  /** Former roots of the merges that it has continued. */
+  readonly resumed: readonly number[];
+}
+
+/** The draft of a commit that has written nothing. */
+export function draftOf({ nextId, spaces }: Manifest): DraftRuns {
+  return { nextId, spaces, replaced: [], resumed: [] };
+}
+
 /**
- * The work on runs in one write transaction. It writes the new entries as runs, advances the merges, and removes
- * obsolete pages, each in proportion to the new entries. So no background task exists that could fall behind.
+ * The work on runs in one write transaction. It writes the new entries as runs and advances the merges, in proportion to
+ * the new entries. So no background task exists that could fall behind. It only adds pages, which no manifest names yet.
  */
 export class RunTransaction {
-  readonly #pages: Pages;
+  readonly #pages: Pick<Pages, "read" | "put">;
   readonly #layout: RunLayout;
-  readonly #before: Manifest;
+  readonly #spaces: Manifest["spaces"];
   readonly #reader = new RunReader();
-  /** Roots of the runs that this transaction replaced. Bound: the runs of the store, some dozens per key space. */
-  readonly #replaced: number[] = [];
+  /** Bound: the runs of the store and of the commit, some dozens per key space. */
+  readonly #replaced: number[];
+  /** Bound: one for each merge and transaction of the commit. */
+  readonly #resumed: number[];
   #nextId: number;
 
-  constructor(pages: Pages, before: Manifest, layout: RunLayout) {
+  constructor(pages: Pick<Pages, "read" | "put">, draft: DraftRuns, layout: RunLayout) {
     this.#pages = pages;
-    this.#before = before;
     this.#layout = layout;
-    this.#nextId = before.nextId;
+    this.#spaces = draft.spaces;
+    this.#replaced = [...draft.replaced];
+    this.#resumed = [...draft.resumed];
+    this.#nextId = draft.nextId;
   }
 
-  /** Writes the entries of each key space, which are in key order. Returns the new manifest. Call it once. */
-  apply(added: ReadonlyMap<string, readonly RunEntry[]>): Manifest {
-    const spaces = { ...this.#before.spaces };
+  /** Writes the entries of each key space, which are in key order. Call it once. */
+  apply(added: ReadonlyMap<string, readonly RunEntry[]>): DraftRuns {
+    const spaces = { ...this.#spaces };
     for (const letter of new Set([...Object.keys(spaces), ...added.keys()])) {
       const entries = added.get(letter) ?? [];
       const bytes = entries.reduce((sum, entry) => sum + entryBytes(entry), 0);
@@ -52,9 +69,7 @@ export class RunTransaction {
       const stepBytes = Math.max(this.#layout.sectionBytes, mergeRate * bytes);
       spaces[letter] = this.#advanceAll(grown, { letter, stepBytes });
     }
-    // A reader may use the previous manifest until this transaction has ended, so a later one removes these runs.
-    const replaced = this.#replaced.map((root) => ({ root, removed: 0 }));
-    return { nextId: this.#nextId, spaces, obsolete: [...this.#removeObsolete(), ...replaced] };
+    return { nextId: this.#nextId, spaces, replaced: this.#replaced, resumed: this.#resumed };
   }
 
   #builder(): RunBuilder {
@@ -100,7 +115,7 @@ export class RunTransaction {
     const builder = this.#builder();
     if (merge.output !== undefined) {
       builder.resume(merge.output, new SortedTable(this.#pages.read(merge.output.root)));
-      this.#pages.remove(merge.output.root);
+      this.#resumed.push(merge.output.root);
     }
     const others = merges.filter((other) => other !== merge);
     let bytes = 0;
@@ -121,26 +136,40 @@ export class RunTransaction {
       merges: others,
     };
   }
+}
 
-  /** Removes pages of the runs that earlier transactions replaced. Returns what is left of those runs. */
-  #removeObsolete(): Manifest["obsolete"] {
-    let budget = removals.least + removals.perWritten * (this.#nextId - this.#before.nextId);
-    return this.#before.obsolete.flatMap(({ root, removed: from }) => {
-      const sections = new SortedTable(this.#pages.read(root));
-      let removed = from;
-      while (removed < sections.length && budget > 0)
-        budget -= this.#removeSection(childId(sections, removed++));
-      if (removed < sections.length) return [{ root, removed }];
-      this.#pages.remove(root);
-      return [];
-    });
-  }
+/** Removes pages that the commit's manifest does not need, and returns that manifest. It must be written with them. */
+export function publishRuns(pages: Pages, before: Manifest, draft: DraftRuns): Manifest {
+  const { nextId, spaces } = draft;
+  for (const root of draft.resumed) pages.remove(root);
+  const budget = removals.least + removals.perWritten * (nextId - before.nextId);
+  // A reader may use the previous manifest until this commit has ended, so a later one removes these runs.
+  const replaced = draft.replaced.map((root) => ({ root, removed: 0 }));
+  return { nextId, spaces, obsolete: [...removeObsolete(pages, before, budget), ...replaced] };
+}
 
-  /** Returns the number of pages that it removed. */
-  #removeSection(id: number): number {
-    const { blocks } = decodeSection(this.#pages.read(id));
-    for (let i = 0; i < blocks.length; i++) this.#pages.remove(childId(blocks, i));
-    this.#pages.remove(id);
-    return blocks.length + 1;
-  }
+/** Removes about `pagesMax` pages of the runs that earlier commits replaced. Returns what is left of those runs. */
+function removeObsolete(
+  pages: Pages,
+  { obsolete }: Manifest,
+  pagesMax: number,
+): Manifest["obsolete"] {
+  let budget = pagesMax;
+  return obsolete.flatMap(({ root, removed: from }) => {
+    const sections = new SortedTable(pages.read(root));
+    let removed = from;
+    while (removed < sections.length && budget > 0)
+      budget -= removeSection(pages, childId(sections, removed++));
+    if (removed < sections.length) return [{ root, removed }];
+    pages.remove(root);
+    return [];
+  });
+}
+
+/** Returns the number of pages that it removed. */
+function removeSection(pages: Pages, id: number): number {
+  const { blocks } = decodeSection(pages.read(id));
+  for (let i = 0; i < blocks.length; i++) pages.remove(childId(blocks, i));
+  pages.remove(id);
+  return blocks.length + 1;
 }

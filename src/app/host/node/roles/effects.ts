@@ -68,7 +68,7 @@ export class SharedEffects {
       case "mirror":
         return this.#onMirror(effect.event);
       case "execution-paused":
-        return void setImmediate(() => this.#role.resumeExecution());
+        return void setImmediate(() => void this.#resume());
       case "changes-needed":
         return void this.#fetchChanges(effect);
       case "certified":
@@ -106,8 +106,14 @@ export class SharedEffects {
     void this.#upcoming.fetchAfter(changes.digest);
     await tasks.run("fetch a change list", async () => {
       await fetcher.changes(changes);
-      this.#role.resumeExecution();
+      await this.#resume();
     });
+  }
+
+  /** Execution is faster than the disk, so it would otherwise fill the memory with the writes of large commits. */
+  async #resume(): Promise<void> {
+    await this.#storage.store.state.drained();
+    this.#role.resumeExecution();
   }
 
   #onOpinion({ about, opinion, reason }: OpinionView): void {

@@ -165,6 +165,7 @@ async function replayEpoch(
     const needed = effects.find((effect) => effect.type === "changes-needed");
     const list = needed?.changes.digest;
     if (list !== undefined) lists.set(list, await readChangeList(blobs, list));
+    await state.drained();
     const isPaused = effects.some(({ type }) => type === "execution-paused");
     if (list !== undefined || isPaused) await perform(executor.run());
   };
