@@ -15,6 +15,7 @@ import { benchFlood } from "./flood.ts";
 import { benchFloor } from "./floor.ts";
 import { benchFollowers, benchGrowth, benchLarge } from "./hosts.ts";
 import { benchLight } from "./light.ts";
+import { benchMemory } from "./memory.ts";
 import { benchMirror } from "./mirror.ts";
 import { benchPackages } from "./packages.ts";
 import { benchProtocols } from "./protocols.ts";
@@ -54,7 +55,9 @@ const { values, positionals } = parseArgs({
     memory: { type: "string" },
     /** For `archive` and `bytes`: where the generated tree stays for the next run. */
     dir: { type: "string" },
-    /** For `wan`, `archive` and `bytes`: the scenarios to run, separated by commas. */
+    /** For `memory`: number of publishers. */
+    keys: { type: "string", default: "1" },
+    /** For `wan`, `archive`, `bytes` and `memory`: the scenarios to run, separated by commas. */
     only: { type: "string" },
   },
 });
@@ -155,6 +158,7 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
       names: values.only?.split(","),
       isSmall,
     }),
+  memory: () => benchMemory({ names: values.only?.split(","), keys: Number(values.keys), isSmall }),
   wan: () => benchWan({ names: values.only?.split(","), isSmall }),
   "broadcast-soak": () => benchBroadcastSoak(Number(values.minutes)),
   soak: () =>

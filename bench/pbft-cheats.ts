@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { appendMessages } from "../src/app/client/broadcast/index.ts";
-import { type Author, defined, limits, toHex } from "../src/core/base/index.ts";
+import { type Author, defined, type LinkId, limits, toHex } from "../src/core/base/index.ts";
 import type { Network } from "../src/core/committee/index.ts";
 import { type Segment, segmentOf } from "../src/core/consensus/index.ts";
 import { type Signer, sha256 } from "../src/core/crypto/index.ts";
@@ -29,6 +29,8 @@ interface Cheater extends SignContext {
   readonly network: Network;
   readonly signer: Signer;
 }
+
+const { send } = Links.prototype;
 
 /** A round ends after one second, and the votes need some of that time. */
 const proposalDelayMs = 700;
@@ -61,6 +63,17 @@ async function keepSubmitting({ network, self }: Cheater): Promise<never> {
   for (;;) await appendMessages(http, [randomBytes(8)]).catch(() => sleep(200));
 }
 
+/** Fills a link with responses that nobody has asked for, each as long as the peer accepts. */
+async function keepSending(links: Links, to: LinkId, bytesMax: number): Promise<never> {
+  const record = randomBytes(limits.payloadBytesMax);
+  const length = Math.min(limits.committeeWritersMax, bytesMax / record.length - 1);
+  const frame = encodeMessage({ type: "records", records: Array.from({ length }, () => record) });
+  for (;;) {
+    send.call(links, to, frame);
+    await Promise.all([links.whenSent(to), sleep(1)]);
+  }
+}
+
 const cheats: Readonly<Record<string, (cheater: Cheater) => Cheat>> = {
   flood(cheater) {
     const segments = [wronglySigned(cheater)];
@@ -79,6 +92,8 @@ const cheats: Readonly<Record<string, (cheater: Cheater) => Cheat>> = {
     const vote = signVote({ ...message.vote, digest: header.digest }, cheater);
     return { ...message, header, vote };
   },
+  // See `keepSending`.
+  bloat: () => (message) => message,
   slow: () => (message) =>
     message.type === "proposal" ? sleep(proposalDelayMs, message) : message,
 };
@@ -91,10 +106,12 @@ export function cheatUnderPbft(kind: string, network: Network, signer: Signer): 
   if (create === undefined)
     throw new Error(`unknown cheat "${kind}"; use one of: ${Object.keys(cheats).join(", ")}`);
   const cheat = create({ config, self, sign: (bytes) => signer.sign(bytes), network, signer });
-  const { send } = Links.prototype;
+  const filled = new Set<number>();
   Links.prototype.send = function (this: Links, to, frame) {
     const message = isMessage(frame) ? decodeMessage(frame) : undefined;
     if (message?.ok !== true) return send.call(this, to, frame);
+    if (kind === "bloat" && filled.size < filled.add(to.session).size)
+      void keepSending(this, to, network.consensus.linkBytesMax ?? limits.frameBytesMax);
     const deliver = (forged: PbftMessage | undefined): void =>
       forged && send.call(this, to, encodeMessage(forged));
     const forged = cheat(message.value, to.peer < self ? to.peer : to.peer - 1);

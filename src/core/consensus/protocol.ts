@@ -116,6 +116,8 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
   /** The digest that the first batch names as its predecessor. */
   readonly genesisDigest: Digest;
   participant(deps: ParticipantParts): Consensus;
+  /** Replaces `frameBytesMax`, `peerQueueBytesMax` and `peerInboxBytesMax` on the links, if the algorithm needs less. */
+  readonly linkBytesMax?: number;
 
   // ── the write-ahead log ──
 

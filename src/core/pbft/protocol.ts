@@ -1,4 +1,4 @@
-import { InvariantError, ok } from "../base/index.ts";
+import { InvariantError, limits, ok } from "../base/index.ts";
 import type { AcceptedBatch, Configured, LogRecord, Protocol } from "../consensus/index.ts";
 import { type BatchChain, chainShape, chainValue } from "../pipelined-pbft/index.ts";
 import { type Committee, configOf } from "./config.ts";
@@ -31,6 +31,11 @@ export function sequentialProtocol(
     configured,
     genesisDigest: config.genesisDigest,
     participant: (parts) => new PbftParticipant(config, parts),
+    // The longest frame is the response to a fetch, and own or relayed requests may wait behind it.
+    linkBytesMax: Math.min(
+      limits.frameBytesMax,
+      limits.fetchBytesMax + 2 * config.keys.length * limits.payloadBytesMax,
+    ),
     readRecord: (type, bytes) => readRecord(type, bytes, config),
     batchOf,
     payloadOf: (record) => (record as Partial<RequestRecord>).request?.segments ?? [],

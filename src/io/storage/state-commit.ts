@@ -29,7 +29,7 @@ export interface StateStoreOptions {
 }
 
 export const defaultLayout: Layout = {
-  stepBytes: 8 * 1024 * 1024,
+  stepBytes: 4 * 1024 * 1024,
   directEntriesMax: 8192,
   pageBytes: 4096,
   sectionBytes: 128 * 1024,
@@ -40,9 +40,9 @@ const emptyManifest: Manifest = { nextId: manifestId + 1, spaces: {}, obsolete: 
 /** Entries that {@link dissolveRuns} writes in one transaction. */
 const dissolvedEntriesMax = 32_768;
 
-/** About the memory that an entry takes until it is committed, bytes. */
+/** The size of an entry that waits for its commit, with a key and some overhead, bytes. */
 export const memoryOf = (value: StateValue): number =>
-  256 + (value instanceof Uint8Array ? value.length : 0);
+  128 + (value instanceof Uint8Array ? value.length : 0);
 
 /**
  * One atomic commit, in one or more transactions. LMDB keeps all that a transaction writes in memory, and merges make

@@ -28,6 +28,11 @@ export const pageIds: Readonly<Record<"start" | "end", number>> = {
 };
 
 const checksumBytes = 4;
+/**
+ * Address space, not memory. The library maps the file anew when it outgrows that, and keeps the old mapping, whose
+ * pages then count twice as resident.
+ */
+const firstMapBytes = 2 ** 32;
 
 /** CRC-32 of key and value. It protects against bit rot, not against forgery. */
 function entryChecksum(key: DatabaseKey, value: Uint8Array): number {
@@ -42,7 +47,8 @@ export class StateDatabase {
   /** Opens the database in a directory, or creates it. */
   constructor(directory: string) {
     this.#directory = directory;
-    this.lmdb = open({ path: directory, encoding: "binary", compression: false, noSubdir: false });
+    const options = { encoding: "binary", compression: false, noSubdir: false } as const;
+    this.lmdb = open({ path: directory, mapSize: firstMapBytes, ...options });
   }
 
   get(key: DatabaseKey, options?: ReadOptions): Buffer | undefined {

@@ -90,7 +90,7 @@ const inlineMax = 4096;
  */
 const burst = { entries: 512, first: 2 };
 /** Memory of uncommitted entries above which {@link LmdbStateStore.drained} waits, bytes. Several ordinary commits fit. */
-const backlogBytesMax = 32 * 1024 * 1024;
+const backlogBytesMax = 16 * 1024 * 1024;
 /** Delay until pending entries are committed, milliseconds. */
 const commitDelayMs = 1000;
 /** A commit is estimated to need a page for each entry, and some more. */

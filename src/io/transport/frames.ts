@@ -5,9 +5,14 @@ const chunksMax = 4096;
 
 /** Cuts a byte stream into frames: the length as a big-endian u32, then the bytes. */
 export class FrameReader {
-  /** Bound: `frameBytesMax` per link, in at most `chunksMax` (4096) chunks. A complete frame removes its chunks. */
+  /** Bound: one frame per link, in at most `chunksMax` (4096) chunks. A complete frame removes its chunks. */
   #chunks: Buffer[] = [];
   #buffered = 0;
+  readonly #bytesMax: number;
+
+  constructor(bytesMax: number = limits.frameBytesMax) {
+    this.#bytesMax = bytesMax;
+  }
 
   /** Adds received bytes. Returns the frames that are complete now, or the reason to close the link. */
   push(chunk: Buffer): { readonly frames: readonly Buffer[] } | { readonly fault: string } {
@@ -18,7 +23,7 @@ export class FrameReader {
     const frames: Buffer[] = [];
     while (this.#buffered >= 4) {
       const length = this.#peekLength();
-      if (length > limits.frameBytesMax) return { fault: `a frame of ${length} bytes is too long` };
+      if (length > this.#bytesMax) return { fault: `a frame of ${length} bytes is too long` };
       if (this.#buffered < 4 + length) break;
       frames.push(detachFrame(this.#take(4 + length).subarray(4)));
     }

@@ -66,6 +66,8 @@ export async function openLinks(options: {
   readonly listen: { readonly host: string; readonly port: number };
   readonly peers: readonly LinkPeer[];
   readonly events: LinkEvents;
+  /** Replaces the limits of each link: on one frame, on the frames that wait to be sent, and on those not yet processed. */
+  readonly bytesMax?: number | undefined;
   /** The release of smalti that this host runs, for its peers. */
   readonly release: string;
 }): Promise<Links> {
@@ -81,6 +83,7 @@ export class Links {
   /** Bound: the other writers; constant. */
   readonly #peers: readonly LinkPeer[];
   readonly #events: LinkEvents;
+  readonly #bytesMax: number | undefined;
   readonly #certificate: TlsCertificate;
   readonly #server: Server;
   /** Bound: one per writer; a newer link replaces it, and a lost one is removed. */
@@ -104,6 +107,7 @@ export class Links {
       readonly listen: { readonly host: string; readonly port: number };
       readonly peers: readonly LinkPeer[];
       readonly events: LinkEvents;
+      readonly bytesMax?: number | undefined;
     },
     certificate: TlsCertificate,
   ) {
@@ -113,6 +117,7 @@ export class Links {
     this.#listen = options.listen;
     this.#peers = options.peers;
     this.#events = options.events;
+    this.#bytesMax = options.bytesMax;
     this.#certificate = certificate;
     this.#server = createServer(
       {
@@ -182,7 +187,7 @@ export class Links {
 
   #write(link: Link, frame: Uint8Array, parts: readonly Uint8Array[]): void {
     const length = parts.reduce((sum, part) => sum + part.length, 0);
-    if (link.socket.writableLength + length > limits.peerQueueBytesMax)
+    if (link.socket.writableLength + length > (this.#bytesMax ?? limits.peerQueueBytesMax))
       return this.#drop(link, "the peer is too slow");
     // Corking joins all writes of one event-loop iteration.
     if (link.socket.writableCorked === 0) {
@@ -204,9 +209,13 @@ export class Links {
     }
   }
 
-  /** Resumes reading from a peer. Call it once few of the peer's frames wait to be processed. */
-  drained(peer: Author): void {
-    this.#links.get(peer)?.socket.resume();
+  get #inboxBytesMax(): number {
+    return this.#bytesMax ?? limits.peerInboxBytesMax;
+  }
+
+  /** Resumes reading from a peer, if few of its bytes still wait to be processed. */
+  drained(peer: Author, queuedBytes = 0): void {
+    if (queuedBytes < this.#inboxBytesMax / 2) this.#links.get(peer)?.socket.resume();
   }
 
   /** Closes the link to a peer that misbehaved, and refuses new ones for a while. */
@@ -317,7 +326,7 @@ export class Links {
     this.#links.set(peer, link);
     socket.setNoDelay(true);
     socket.setKeepAlive(true, 10_000);
-    const reader = new FrameReader();
+    const reader = new FrameReader(this.#bytesMax);
     socket.on("data", (chunk: Buffer) => {
       liveness.onBytes();
       const result = reader.push(chunk);
@@ -325,7 +334,7 @@ export class Links {
       let queued = 0;
       for (const frame of result.frames)
         if (liveness.onFrame(frame)) queued = this.#events.frame(peer, frame);
-      if (queued > limits.peerInboxBytesMax) socket.pause();
+      if (queued > this.#inboxBytesMax) socket.pause();
     });
     socket.once("close", () => this.#drop(link, "closed"));
     this.#events.located?.(peer, socket.remoteAddress ?? "");

@@ -38,6 +38,7 @@ const slow = [
   "signing",
   "protocols",
   "write-check",
+  "memory",
 ];
 const names = isLong ? [...quick, ...slow] : quick;
 /** The scenarios of `archive`. */

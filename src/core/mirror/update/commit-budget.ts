@@ -14,6 +14,8 @@ type Budgeted = Pick<MirrorState, "commitChanges">;
 
 const none: Usage = { bytes: 0, changes: 0, nodeBytes: 0 };
 
+/** The replacement of a file whose path has 80 bytes. */
+const listBytesPerChange = 160;
 /** A change in a large directory rewrites about this much, if many others are made with it. */
 const nodeBytesPerChange = 512;
 
@@ -26,7 +28,9 @@ function nodeBytesMaxOf({ commitChanges }: Budgeted): number {
 
 /** The longest change list that a network takes, bytes. It is in proportion to the changes. */
 export function listBytesMaxOf({ commitChanges }: Budgeted): number {
-  return Math.floor((limits.changeListBytesMax * commitChanges) / limits.changesMax);
+  return commitChanges < limits.changesMax
+    ? listBytesPerChange * commitChanges
+    : limits.changeListBytesMax;
 }
 
 /** Whether the signed size of a change list exceeds the budget. Such an update never becomes pending, so no host fetches it. */

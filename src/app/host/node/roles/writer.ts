@@ -251,7 +251,7 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
   }
 
   #drain(peer: Author): void {
-    if (this.#loop.queuedBytes(peer) < limits.peerInboxBytesMax / 2) this.#links?.drained(peer);
+    this.#links?.drained(peer, this.#loop.queuedBytes(peer));
   }
 
   #perform(effect: DelegatedEffect): void {
