@@ -2,7 +2,14 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { appendMessages } from "../src/app/client/broadcast/index.ts";
-import { type Author, defined, type LinkId, limits, toHex } from "../src/core/base/index.ts";
+import {
+  type Author,
+  defined,
+  type LinkId,
+  limits,
+  protocolVersions,
+  toHex,
+} from "../src/core/base/index.ts";
 import type { Network } from "../src/core/committee/index.ts";
 import { type Segment, segmentOf } from "../src/core/consensus/index.ts";
 import { type Signer, sha256 } from "../src/core/crypto/index.ts";
@@ -106,12 +113,14 @@ export function cheatUnderPbft(kind: string, network: Network, signer: Signer): 
   if (create === undefined)
     throw new Error(`unknown cheat "${kind}"; use one of: ${Object.keys(cheats).join(", ")}`);
   const cheat = create({ config, self, sign: (bytes) => signer.sign(bytes), network, signer });
+  const rules = { protocol: protocolVersions.newest };
+  const bytesMax = network.consensus.linkBytesMax?.(rules) ?? limits.frameBytesMax;
   const filled = new Set<number>();
   Links.prototype.send = function (this: Links, to, frame) {
     const message = isMessage(frame) ? decodeMessage(frame) : undefined;
     if (message?.ok !== true) return send.call(this, to, frame);
     if (kind === "bloat" && filled.size < filled.add(to.session).size)
-      void keepSending(this, to, network.consensus.linkBytesMax ?? limits.frameBytesMax);
+      void keepSending(this, to, bytesMax);
     const deliver = (forged: PbftMessage | undefined): void =>
       forged && send.call(this, to, encodeMessage(forged));
     const forged = cheat(message.value, to.peer < self ? to.peer : to.peer - 1);

@@ -180,9 +180,10 @@ class Coalition {
 
   #request({ signer, last }: Strike): PbftMessage {
     const number = (last.counts[signer.self] ?? 0) + this.#pick([1, 1, 1, 2, 3, 50]);
-    const bytes = this.#pick([8, 8, 16_000, Math.min(100_000, limits.payloadBytesMax - 64)]);
+    const bytes = this.#pick([8, 8, 16_000, 100_000]);
     // Execution ignores these, so the forgers' payload never counts as a client's.
-    const segments = [segmentOf(200, [Buffer.alloc(bytes, this.#random.below(3))])];
+    const length = Math.min(bytes, limits.protocolMessageBytesMax);
+    const segments = [segmentOf(200, [Buffer.alloc(length, this.#random.below(3))])];
     const { wire } = signRequest({ number, nonce: new Uint8Array(16), segments }, signer);
     return { type: "request", wire };
   }

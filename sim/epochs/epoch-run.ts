@@ -351,7 +351,7 @@ class EpochRun {
       fate === undefined && !isDestroyed;
     const honest = network.writers.filter(({ name }) => isHonest(world.host(name)));
     const isErased = ({ index, name }: (typeof honest)[number]): boolean =>
-      erased.has(index) || !world.host(name).isUp;
+      erased.has(index) || !world.host(name).isUp || name === world.replayer?.host.name;
     if (epoch > 0 && !honest.every(isErased)) return false;
     const up = world.hosts.filter((host) => host.isUp && isHonest(host));
     return up.every((host) => host.epoch === epoch) && world.unordered.length === 0;

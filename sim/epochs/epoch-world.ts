@@ -324,9 +324,10 @@ export class EpochWorld implements EpochWorldContext {
     this.#runs.set(host, (this.#runs.get(host) ?? 0) + 1);
   }
 
-  /** Messages that are not ordered although their hosts have been running ever since. */
+  /** Messages that are not ordered although their hosts have been running ever since. The replayer may be banned. */
   get unordered(): readonly string[] {
     return [...this.#pending.values()]
+      .filter(({ host }) => host !== this.replayer?.host)
       .filter(({ host, run }) => (this.#runs.get(host) ?? 0) === run)
       .map(({ text }) => text);
   }

@@ -14,6 +14,10 @@ const tested = (says, find, put, file) => ({
   ...explored(says, find, put, file),
   test: `core/pbft/${file}`,
 });
+const scripted = (says, find, put, file) => ({
+  ...explored(says, find, put, file),
+  test: "core/pbft/rules",
+});
 
 export const pbftMutants = [
   explored("a round change hides the prepared header", "state.commit?.prepared ?? null", "null"),
@@ -103,4 +107,116 @@ export const pbftMutants = [
     "0",
     "fetcher",
   ),
+  scripted(
+    "an own request starts the timer",
+    "(request) => requests.isOffered(request)",
+    "() => true",
+    "voter",
+  ),
+  scripted(
+    "f+1 writers start the timer of a later round",
+    "roundEnteredBy(config.quorum, this.#received)",
+    "roundEnteredBy(config.f + 1, this.#received)",
+    "voter",
+  ),
+  scripted(
+    "one writer pulls the others to a later round",
+    "roundEnteredBy(config.f + 1, this.#received)",
+    "roundEnteredBy(1, this.#received)",
+    "voter",
+  ),
+  scripted(
+    "a recovering leader gets the whole timeout",
+    "(leader !== self && !isPresent)",
+    "false",
+    "voter",
+  ),
+  scripted("a deserted round gets the whole timeout", " || this.#isDeserted", "", "voter"),
+  scripted(
+    "one writer ends a round early",
+    " && linked.length - left < config.quorum",
+    "",
+    "voter",
+  ),
+  scripted(
+    "f leaders double the timeout",
+    "this.#failed.add(leader).size > this.#f",
+    "this.#failed.add(leader).size >= this.#f",
+    "round-timer",
+  ),
+  scripted(
+    "f leaders halve the timeout",
+    "this.#quick.add(leader).size > this.#f",
+    "this.#quick.add(leader).size >= this.#f",
+    "round-timer",
+  ),
+  scripted(
+    "skipped rounds do not lengthen the timeout",
+    "Math.floor(round / (this.#f + 1))",
+    "0",
+    "round-timer",
+  ),
+  scripted("a vote does not move the guard", "this.#moveGuard(guardOf(action.vote));", "", "voter"),
+  scripted(
+    "a writer prepares without the requests",
+    "return this.#deps.requests.table.requestsOf(header);",
+    "return this.#deps.requests.table.requestsOf(header) ?? [];",
+    "voter",
+  ),
+  scripted("a header may name a writer twice", "authors.size === parts.length &&", "", "header"),
+  scripted("time may decrease", "tsMs >= last.tsMs &&", "", "header"),
+  scripted("a header may be from the future", "tsMs <= latestMs && ", "", "order-time"),
+  scripted(
+    "a header may be backdated",
+    " && tsMs >= low - toleranceMs.behind - timeoutMs",
+    "",
+    "order-time",
+  ),
+  scripted("one clock moves the latest time", "sorted.at(-1 - f)", "sorted.at(-1)", "order-time"),
+  scripted("one clock moves the earliest time", "sorted[f]", "sorted[0]", "order-time"),
+  scripted(
+    "a leader names a large request that few have",
+    ".length + 1 >= this.#deps.config.quorum",
+    ".length >= 0",
+    "dissemination",
+  ),
+  scripted(
+    "a lagging writer accepts any request at once",
+    "if (this.isLagging)",
+    "if (false)",
+    "back-pressure",
+  ),
+  scripted(
+    "two votes in a round do not convict",
+    "second.round === round && second.digest !== digest",
+    "false",
+    "misbehaviour",
+  ),
+  scripted(
+    "a denied commit vote does not convict",
+    'first.phase === "commit" && isDenied',
+    "false",
+    "misbehaviour",
+  ),
+  scripted(
+    "a forged vote starts a recovery",
+    " || !isVoteSigned(vote, this.#context)",
+    "",
+    "participant",
+  ),
+  scripted(
+    "a forgotten vote starts no recovery",
+    "!this.#recovery.mayBegin ||",
+    "true ||",
+    "participant",
+  ),
+  {
+    ...explored(
+      "a dead leader is not demoted",
+      "leadersAfter(last).slice(0, round)",
+      "[]",
+      "header",
+    ),
+    test: "core/pbft/faulty-leader",
+  },
 ];

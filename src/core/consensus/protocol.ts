@@ -117,7 +117,7 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
   readonly genesisDigest: Digest;
   participant(deps: ParticipantParts): Consensus;
   /** Replaces `frameBytesMax`, `peerQueueBytesMax` and `peerInboxBytesMax` on the links, if the algorithm needs less. */
-  readonly linkBytesMax?: number;
+  linkBytesMax?(rules: Pick<RuleContext, "protocol">): number | undefined;
 
   // ── the write-ahead log ──
 

@@ -33,6 +33,7 @@ function eitherProtocol(configured: Configured, config: VotingConfig): Protocol<
   return {
     ...sequential,
     participant: (parts) => ofVersion(parts.rules).participant(parts),
+    linkBytesMax: (rules) => ofVersion(rules).linkBytesMax?.(rules),
     readRecord: (type, bytes) => ofRecord({ type }).readRecord(type, bytes),
     batchOf: (record, parts) => ofRecord(record).batchOf(record, parts),
     payloadOf: (record) => ofRecord(record).payloadOf?.(record) ?? [],

@@ -32,10 +32,11 @@ export function sequentialProtocol(
     genesisDigest: config.genesisDigest,
     participant: (parts) => new PbftParticipant(config, parts),
     // The longest frame is the response to a fetch, and own or relayed requests may wait behind it.
-    linkBytesMax: Math.min(
-      limits.frameBytesMax,
-      limits.fetchBytesMax + 2 * config.keys.length * limits.payloadBytesMax,
-    ),
+    linkBytesMax: () =>
+      Math.min(
+        limits.frameBytesMax,
+        limits.fetchBytesMax + 2 * config.keys.length * limits.payloadBytesMax,
+      ),
     readRecord: (type, bytes) => readRecord(type, bytes, config),
     batchOf,
     payloadOf: (record) => (record as Partial<RequestRecord>).request?.segments ?? [],

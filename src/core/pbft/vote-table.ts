@@ -24,6 +24,8 @@ export class VoteTable {
   readonly #rows = new Map<Author, (Cell | undefined)[]>();
   /** Bound: the messages in the cells. */
   readonly #validity = new WeakMap<object, boolean>();
+  /** The last result of {@link at}, until a cell changes. Every rule asks for it after every input. */
+  #view: { readonly height: number; readonly received: Received } | undefined;
 
   constructor(self: Author, onInvalid: (sender: Author) => void) {
     this.#self = self;
@@ -52,12 +54,14 @@ export class VoteTable {
     if (stored !== undefined && stored.height > height) return;
     const cell = stored?.height === height ? stored : { height };
     row[height % heightsKept] = cell;
+    this.#view = undefined;
     store(cell, message, (known) => known === undefined || known.round < round);
   }
 
   /** Forgets the messages of a peer that has a new link. It may have lost its disk, and repeats what matters. */
   clear(peer: Author): void {
     this.#rows.delete(peer);
+    this.#view = undefined;
   }
 
   #cell(author: Author, height: number): Cell | undefined {
@@ -75,6 +79,11 @@ export class VoteTable {
 
   /** The messages of a height. This writer's own come first, since they need no check. */
   at(height: number): Received {
+    if (this.#view?.height !== height) this.#view = { height, received: this.#collect(height) };
+    return this.#view.received;
+  }
+
+  #collect(height: number): Received {
     const cells = [...this.#rows.keys()].flatMap((author) => this.#cell(author, height) ?? []);
     return {
       proposals: cells.flatMap(({ proposal }) => proposal ?? []),

@@ -41,7 +41,7 @@ interface RealPair extends Pair {
   whenSent(): Promise<void>;
 }
 
-async function realPair(): Promise<RealPair> {
+async function realPair(bytesMax?: readonly [number, number]): Promise<RealPair> {
   let queuedBytes = 0;
   const heard: [Heard, Heard] = [[], []];
   const sessions: [number, number] = [0, 0];
@@ -53,6 +53,7 @@ async function realPair(): Promise<RealPair> {
     return openLinks({
       identity: identities[self],
       release: `1.0.${self}`,
+      bytesMax: bytesMax?.[self],
       self: Author(self),
       listen: { host: "127.0.0.1", port: ports[self] },
       peers: [
@@ -208,6 +209,25 @@ for (const ending of ["reads again", "is banned"])
       if (ending === "is banned") pair.ban(60_000);
       else pair.setReading(true);
       await sent;
+    } finally {
+      await pair.close();
+    }
+  });
+
+for (const [limited, bytesMax] of [
+  ["sender", [2000, 9000]],
+  ["recipient", [9000, 2000]],
+] as const)
+  test(`a link closes at a frame beyond the ${limited}'s limit`, async () => {
+    const pair = await realPair(bytesMax);
+    try {
+      const [one, two] = pair.heard;
+      await pair.until(() => one.length > 0 && two.length > 0);
+      pair.send(0, Buffer.alloc(1900));
+      await pair.until(() => two.length === 2);
+      pair.send(0, Buffer.alloc(2100));
+      await pair.until(() => two.length > 2);
+      assert.equal(two[2], "down");
     } finally {
       await pair.close();
     }

@@ -166,7 +166,7 @@ function linkOptions(
     identity: nodeKey,
     release: version,
     self,
-    bytesMax: network.consensus.linkBytesMax,
+    bytesMax: network.consensus.linkBytesMax?.(writer.state),
     listen: splitEndpoint(config.net.listen),
     peers: others.map(({ index, nodeKey: key, address }) => ({
       author: index,
