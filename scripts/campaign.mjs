@@ -1,12 +1,21 @@
 // Runs a long campaign of simulated seeds: npm run sim:campaign -- --hours H [--seed FIRST] [--seeds COUNT]
+// --pbft runs only the default algorithm.
 import { parseArgs } from "node:util";
-import { campaign, commandOf, neverReached, seedsFrom, shrink } from "../dist/sim/index.js";
+import {
+  campaign,
+  commandOf,
+  defaultSeedsFrom,
+  neverReached,
+  seedsFrom,
+  shrink,
+} from "../dist/sim/index.js";
 
 const { values } = parseArgs({
   options: {
     hours: { type: "string", default: "1" },
     seed: { type: "string", default: String(Date.now() % 1_000_000_000) },
     seeds: { type: "string" },
+    pbft: { type: "boolean", default: false },
   },
 });
 const [firstSeed, hours, count] = [values.seed, values.hours, values.seeds ?? 1].map(Number);
@@ -17,7 +26,10 @@ if (!([firstSeed, count].every(Number.isSafeInteger) && firstSeed >= 0 && count 
 console.log(`seeds from ${firstSeed} on, for ${hours} h`);
 let reportedMs = performance.now();
 const result = await campaign({
-  jobs: seedsFrom(firstSeed, values.seeds === undefined ? undefined : count),
+  jobs: (values.pbft ? defaultSeedsFrom : seedsFrom)(
+    firstSeed,
+    values.seeds === undefined ? undefined : count,
+  ),
   forMs: hours * 3_600_000,
   onSeed: (seed, done) => {
     if (seed.failure !== undefined)
@@ -51,6 +63,6 @@ const hoursText = (result.simulatedS / 3600).toFixed(2);
 console.log(
   `\n${result.seeds} seeds, ${hoursText} simulated hours in ${(result.wallS / 60).toFixed(1)} min, ${result.failures.length} failed`,
 );
-const missed = neverReached(result.reached, result.seeds);
+const missed = values.pbft ? [] : neverReached(result.reached, result.seeds);
 for (const state of missed) console.log(`too rare: ${state}`);
 process.exit(result.failures.length + missed.length === 0 ? 0 : 1);

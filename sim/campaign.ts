@@ -1,3 +1,4 @@
+import { protocolVersions } from "../src/core/base/index.ts";
 import { describePlan, type PlanOptions, planOf } from "./consensus/plan.ts";
 import { runInThreads } from "./threads.ts";
 
@@ -144,4 +145,19 @@ function optionsForSeed(seed: number): PlanOptions {
 export function* seedsFrom(first: number, count = Number.POSITIVE_INFINITY): Generator<Job> {
   for (let seed = first; seed < first + count; seed++)
     yield { seed, options: optionsForSeed(seed) };
+}
+
+const defaultWorlds = [4, 4, 4, 4, 7, 7, 7, 13, "epochs", "epochs"] as const;
+
+/** Like {@link seedsFrom}, but all worlds begin with the algorithm and the protocol version of a new network. */
+export function* defaultSeedsFrom(first: number, count?: number): Generator<Job> {
+  for (const { seed, options } of seedsFrom(first, count)) {
+    const world = defaultWorlds[seed % defaultWorlds.length] ?? 4;
+    const kind = world === "epochs" ? ({ epochs: true } as const) : { n: world };
+    const stress = options.stress && { stress: options.stress };
+    yield {
+      seed,
+      options: { consensus: "pbft", protocol: protocolVersions.newest, ...kind, ...stress },
+    };
+  }
 }

@@ -17,6 +17,7 @@ export { allSchedules } from "./adversaries/schedules.ts";
 export {
   type CampaignResult,
   campaign,
+  defaultSeedsFrom,
   type Job,
   runsTwice,
   type SeedResult,

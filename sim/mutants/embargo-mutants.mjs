@@ -50,7 +50,7 @@ export const embargoMutants = [
   },
   {
     file: "core/mirror/execute.js",
-    find: "if (this.#isIssuedByExecution(update.record))",
+    find: "if (this.#checks.isIssuedByExecution(update.record))",
     put: "if (isThresholdKey(this.#ledger.state, update.record.publisher))",
     says: "embargo: a writer that opens it first has its release refused",
   },

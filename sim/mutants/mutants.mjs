@@ -444,13 +444,13 @@ export const mutants = [
     ],
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/update-checks.js",
     find: "encoded.bytes.length === update.record.changes.bytes",
     put: "true",
     says: "a change list of another length is taken",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/update-checks.js",
     find: "return matchesRecord ? changes.value : undefined;",
     put: "return changes.value;",
     says: "malformed change lists are applied",
@@ -1196,7 +1196,7 @@ export const mutants = [
     says: "one update rewrites any number of nodes",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/update-checks.js",
     find: "done?.bytes ?? left",
     put: "0",
     says: "small updates rewrite any number of nodes in one commit",
@@ -1208,13 +1208,13 @@ export const mutants = [
     says: "a commit's changes are not counted",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/update-checks.js",
     find: "const encoded = yield* this.#pending.loadChanges(update);",
     put: 'const { done, value: encoded } = this.#pending.loadChanges(update).next(); if (!done) return this.#pending.finish(update, "malformed");',
     says: "an update is refused because its change list is not here yet",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/update-checks.js",
     find: "if (!this.#budget.takeBytes(publisher, list.bytes))",
     put: "if (false)",
     says: "lists are read before there is room",
@@ -1686,7 +1686,7 @@ export const mutants = [
     says: "a publisher too few signs",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/update-checks.js",
     find: "if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)",
     put: "if (false)",
     says: "a right to one path is a right to the tree",

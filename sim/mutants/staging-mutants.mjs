@@ -57,7 +57,7 @@ export const stagingMutants = [
     test: "core/mirror/staging",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/update-checks.js",
     find: "isStagingTreeName(record.tree) && !this.#hasStaging",
     put: "false",
     says: "version 2 accepts a staging tree",

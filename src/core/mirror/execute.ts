@@ -1,9 +1,8 @@
-import { assert, bigEndian, hasRule, limits, type PublicKey, type Steps } from "../base/index.ts";
+import { assert, bigEndian, limits } from "../base/index.ts";
 import { configurationDigest } from "../committee/index.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
 import { EmbargoRelease } from "./embargo/embargo-release.ts";
 import { isEditAllowed } from "./embargo/embargo-rules.ts";
-import { isReleased } from "./embargo/embargo-terms.ts";
 import { Embargoes } from "./embargo/embargoes.ts";
 import type {
   Executed,
@@ -24,7 +23,6 @@ import {
 } from "./governance/convictions.ts";
 import { pardonShareConvictions } from "./governance/share-faults.ts";
 import { stateKeys } from "./keys.ts";
-import type { OutcomeCode } from "./leaves.ts";
 import { Ledger } from "./ledger.ts";
 import type { SkipSet } from "./skip-set.ts";
 import type { BatchTask } from "./skips.ts";
@@ -34,27 +32,19 @@ import { onTakedown } from "./takedown/execute-takedown.ts";
 import { RecentNotices } from "./takedown/recent-notices.ts";
 import { onShareKeys } from "./threshold/share-keys.ts";
 import { SignatureGate } from "./threshold/signature-gate.ts";
-import { isThresholdKey } from "./threshold/signature-wait.ts";
 import { ThresholdKeys } from "./threshold/threshold-keys.ts";
-import { type ChangeList, countChanges, weighingChanges } from "./tree/changes.ts";
 import { DirectoryStore } from "./tree/directory.ts";
 import type { NodeReader } from "./tree/directory-node.ts";
 import type { Entry } from "./tree/entry.ts";
-import { isPlainTreeName, isStagingTreeName, isTreeName } from "./tree/path.ts";
+import { isStagingTreeName } from "./tree/path.ts";
 import { type HistoryWriter, recordingHistory } from "./tree/path-history.ts";
-import type { Applied } from "./tree/tree.ts";
 import { awaitsBuilders, isWitnessingStale } from "./update/builders.ts";
-import { isTooLong, PublishingBudget } from "./update/commit-budget.ts";
+import { isTooLong } from "./update/commit-budget.ts";
 import { MeteredNodes } from "./update/metered-nodes.ts";
 import { PendingUpdates } from "./update/pending-updates.ts";
-import { forbiddenPath, mayApprove, mayWrite, withApproval } from "./update/policy.ts";
-import {
-  messageKinds,
-  readApproval,
-  readHeld,
-  type SignedUpdate,
-  type UpdateRecord,
-} from "./update/update.ts";
+import { mayApprove, withApproval } from "./update/policy.ts";
+import { messageKinds, readApproval, readHeld, type SignedUpdate } from "./update/update.ts";
+import { UpdateChecks } from "./update/update-checks.ts";
 import { WasteBudget } from "./waste-budget.ts";
 import type { WriteCheck } from "./write-check.ts";
 
@@ -79,10 +69,8 @@ export class Execution {
   readonly #batch: OrderedBatch;
   readonly #config: MirrorConfig;
   readonly #ledger: Ledger;
-  readonly #nodes: MeteredNodes;
   readonly #store: DirectoryStore;
   readonly #pending: PendingUpdates;
-  readonly #notices: RecentNotices;
   readonly #embargoes: Embargoes;
   readonly #releases: EmbargoRelease;
   readonly #thresholdKeys: ThresholdKeys;
@@ -90,7 +78,7 @@ export class Execution {
   readonly #staging: Staging;
   /** Bound: one entry per client record of the commit (`commitBytesMax`). */
   readonly #appends: (Appended | undefined)[] = [];
-  readonly #budget: PublishingBudget;
+  readonly #checks: UpdateChecks;
   readonly #waste: WasteBudget;
 
   constructor(
@@ -104,11 +92,10 @@ export class Execution {
     this.#batch = batch;
     this.#config = config;
     this.#ledger = ledger;
-    this.#budget = new PublishingBudget(this.#ledger.state);
     this.#waste = new WasteBudget(ledger);
-    const read: NodeReader = (root) => this.#nodes.read(root);
-    this.#nodes = new MeteredNodes(ledger);
-    this.#store = new DirectoryStore(read, (root, node) => this.#nodes.write(root, node));
+    const nodes = new MeteredNodes(ledger);
+    const read: NodeReader = (root) => nodes.read(root);
+    this.#store = new DirectoryStore(read, (root, node) => nodes.write(root, node));
     this.#pending = new PendingUpdates({
       ledger,
       config,
@@ -116,9 +103,18 @@ export class Execution {
       enterUnit: (update) => skips.enter({ update }),
       leaveUnit: () => this.#leaveUnit(),
     });
-    this.#notices = new RecentNotices(this.#store);
     this.#staging = new Staging(ledger, this.#store);
     this.#embargoes = new Embargoes(ledger, config);
+    this.#checks = new UpdateChecks({
+      ledger,
+      config,
+      nodes,
+      pending: this.#pending,
+      staging: this.#staging,
+      embargoes: this.#embargoes,
+      notices: new RecentNotices(this.#store),
+      signedBy: (update) => this.#gate.signedBy(update),
+    });
     this.#releases = new EmbargoRelease({
       ledger,
       config,
@@ -133,7 +129,7 @@ export class Execution {
       pending: this.#pending,
       keys: this.#thresholdKeys,
       publish: (update) => this.#publish(update),
-      allowedChanges: (update) => this.#allowedChanges(update),
+      allowedChanges: (update) => this.#checks.allowedChanges(update),
     });
   }
 
@@ -326,34 +322,14 @@ export class Execution {
     if (!decoded.ok) return this.#ledger.ignore(decoded.error.code, author);
     const update = decoded.value;
     // Releases without this feature ignore the update with this code.
-    if (update.record.embargo !== undefined && !this.#hasEmbargoes)
+    if (update.record.embargo !== undefined && !this.#checks.hasEmbargoes)
       return this.#ledger.ignore("MALFORMED_SHAPE", author);
-    if (this.#isIssuedByExecution(update.record))
+    if (this.#checks.isIssuedByExecution(update.record))
       return this.#ledger.ignore("NOT_PERMITTED", author);
     if (this.#pending.isKnown(update.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
-    if (!this.#isPermitted(update)) return this.#pending.finish(update, "not-permitted");
+    if (!this.#checks.isPermitted(update)) return this.#pending.finish(update, "not-permitted");
     if (isTooLong(update, this.#ledger.state)) return this.#pending.finish(update, "malformed");
     yield* this.#pending.accept(update, author, this.#embargoes.releasedUpdates);
-  }
-
-  /** Whether only execution itself may make an update pending: an embargo releases it, or a threshold key signs it. */
-  #isIssuedByExecution(record: UpdateRecord): boolean {
-    return isReleased(record) || isThresholdKey(this.#ledger.state, record.publisher);
-  }
-
-  #isPermitted({ record }: SignedUpdate): boolean {
-    const { policy, tsMs } = this.#ledger.state;
-    if (isStagingTreeName(record.tree) && !this.#hasStaging) return false;
-    const isValidName = this.#hasEmbargoes ? isTreeName : isPlainTreeName;
-    return isValidName(record.tree) && mayWrite(policy, record, tsMs);
-  }
-
-  get #hasStaging(): boolean {
-    return hasRule("staging", this.#ledger.state);
-  }
-
-  get #hasEmbargoes(): boolean {
-    return this.#config.hasEmbargoes(this.#ledger.state);
   }
 
   *#onApproval({ bytes, author }: OrderedMessage): Executing<void> {
@@ -403,9 +379,9 @@ export class Execution {
   *#publish(update: SignedUpdate): Executing<void> {
     assert(this.#pending.has(update.id), "only a pending update is published");
     if (this.#gate.isWaiting(update.id)) return;
-    const changes = yield* this.#allowedChanges(update);
+    const changes = yield* this.#checks.allowedChanges(update);
     if (changes === undefined || (yield* this.#gate.beginWait(update, changes))) return;
-    const applied = yield* this.#apply(update, changes);
+    const applied = yield* this.#checks.apply(update, changes);
     if (applied === undefined) return;
     if (applied.kind === "conflict") {
       yield* this.#gate.onConflict(update, changes, applied.paths);
@@ -439,98 +415,5 @@ export class Execution {
     this.#pending.finish(update, "published");
     this.#releases.onPublished(update, { approvedBy, treeExists: entry !== undefined });
     this.#pending.refuseDuplicates(original.record, builders);
-  }
-
-  /** Applies a list within the commit's budget of nodes; `undefined` if it refuses or defers the update instead. */
-  *#apply(update: SignedUpdate, changes: ChangeList): Executing<Applied | undefined> {
-    const original = this.#gate.signedBy(update);
-    const { publisher } = (original ?? update).record;
-    const { isWhole } = this.#budget.nodeBytesLeft(publisher);
-    const applied = yield* this.#staging.apply(changes, {
-      onUnused: (unused) => this.#budget.refundChanges(update.record.publisher, unused),
-      metered: (steps) => this.#metered(publisher, steps),
-    });
-    if (applied.kind !== "too-large") return applied;
-    if (!isWhole) return this.#refuseOrDefer(update, "busy");
-    if (applied.merged !== undefined) return { kind: "conflict", paths: applied.merged };
-    // No later commit has more room, so the writers must not sign its files again.
-    if (original !== undefined) this.#pending.finish(original, "malformed");
-    return this.#pending.finish(update, "malformed");
-  }
-
-  /** Charges a publisher for the nodes that some steps write, also if it abandons them. */
-  *#metered<T>(publisher: PublicKey, steps: Steps<T>): Steps<T | undefined> {
-    const left = this.#budget.nodeBytesLeft(publisher).bytes;
-    const done = yield* this.#nodes.within(left, steps);
-    this.#budget.takeNodeBytes(publisher, done?.bytes ?? left);
-    return done?.result;
-  }
-
-  /**
-   * Returns an update's change list after checking permissions and the commit's budget; `undefined` if it is refused or
-   * must wait.
-   */
-  *#allowedChanges(update: SignedUpdate): Executing<ChangeList | undefined> {
-    if (!this.#isPermitted(update)) return this.#refuseOrDefer(update, "not-permitted");
-    const { publisher, changes: list } = update.record;
-    const refusal = yield* this.#refusalOfRecord(update);
-    if (refusal !== undefined) return this.#pending.finish(update, refusal);
-    if (!this.#budget.takeBytes(publisher, list.bytes)) return this.#refuseOrDefer(update, "busy");
-    const changes = yield* this.#readList(update);
-    if (changes === undefined) return this.#pending.finish(update, "malformed");
-    const listRefusal = this.#embargoes.listRefusal(update.record, changes);
-    if (listRefusal !== undefined) return this.#pending.finish(update, listRefusal);
-    const { record: owner } = this.#gate.signedBy(update) ?? update;
-    if (!(yield* this.#charge(update, owner, changes))) return undefined;
-    const { policy, tsMs } = this.#ledger.state;
-    const paths = changes.changes.map(({ path }) => path);
-    if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)
-      return this.#refuseOrDefer(update, "not-permitted");
-    const outcome = yield* this.#staging.refusal(owner, changes);
-    if (outcome !== undefined) return this.#pending.finish(update, outcome);
-    return (yield* this.#mayBeErased(update, changes)) ? this.#pending.voidVotes(update) : changes;
-  }
-
-  /** Returns the change list of an update; `undefined` if it is malformed, or not what the record says. */
-  *#readList(update: SignedUpdate): Executing<ChangeList | undefined> {
-    const encoded = yield* this.#pending.loadChanges(update);
-    if (countChanges(encoded.bytes) > this.#ledger.state.commitChanges) return undefined;
-    const changes = yield* encoded.read();
-    const matchesRecord =
-      changes.ok &&
-      changes.value.tree === update.record.tree &&
-      encoded.bytes.length === update.record.changes.bytes &&
-      (changes.value.stage === undefined || this.#hasStaging);
-    return matchesRecord ? changes.value : undefined;
-  }
-
-  /** Why an update is refused before its list is read. It may be from an epoch with a larger budget. */
-  *#refusalOfRecord(update: SignedUpdate): Executing<OutcomeCode | undefined> {
-    const refusal = yield* this.#embargoes.refusal(update, this.#pending.all);
-    return refusal ?? (isTooLong(update, this.#ledger.state) ? "malformed" : undefined);
-  }
-
-  /** Charges a list to the budget of this commit. Returns false if it refuses or defers the update instead. */
-  *#charge(update: SignedUpdate, owner: UpdateRecord, list: ChangeList): Executing<boolean> {
-    const weight = hasRule("chargedDirectories", this.#ledger.state)
-      ? yield* weighingChanges(list)
-      : list.changes.length;
-    const count = weight + this.#staging.mergedChangesMax(owner, list);
-    if (this.#budget.takeChanges(update.record.publisher, count)) return true;
-    if (weight > this.#ledger.state.commitChanges) this.#pending.finish(update, "malformed");
-    else this.#refuseOrDefer(update, "busy");
-    return false;
-  }
-
-  /** Whether a writer may have erased a file of an update after it voted. */
-  *#mayBeErased({ id }: SignedUpdate, list: ChangeList): Executing<boolean> {
-    const since = this.#pending.get(id)?.noticedSince;
-    if (since === undefined) return false;
-    return yield* this.#notices.cover(list, { trees: this.#ledger.state.trees, since });
-  }
-
-  /** Refuses an update for a temporary reason. An update that execution itself issued stays pending instead. */
-  #refuseOrDefer(update: SignedUpdate, outcome: OutcomeCode): undefined {
-    if (!this.#isIssuedByExecution(update.record)) this.#pending.finish(update, outcome);
   }
 }

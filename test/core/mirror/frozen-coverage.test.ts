@@ -35,7 +35,6 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   "accountability/verdict": { reason: splitEvidence, neverRun: ["judge"] },
   "committee/changes": { reason: unreleased, neverRun: ["budgetFault"] },
   "committee/three-writers": { reason: unreleased, percentMin: 80 },
-  "mirror/execute": { reason: unreleased, neverRun: ["onUnused"] },
   "mirror/keys": {
     reason: outside,
     neverRun: ["knownSkips", "checkpoint", "hop", "fileAt", "fileNamed", "fileNames", "shortHash"],
@@ -57,6 +56,7 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   "mirror/tree/encoded-changes": { reason: outside, neverRun: ["get memoryBytes"], percentMin: 75 },
   "mirror/update/commit-budget": { reason: unreleased, neverRun: ["refundChanges"] },
   "mirror/update/metered-nodes": { reason: unreleased, percentMin: 55 },
+  "mirror/update/update-checks": { reason: unreleased, neverRun: ["onUnused"] },
   "mirror/update/pending-updates": {
     reason: "only a bug makes the execution of an update throw",
     neverRun: ["#refuseSkipped"],
