@@ -23,6 +23,7 @@ import {
   type PbftMessage,
   readRequest,
   type SignContext,
+  segmentsOf,
   signRequest,
   signVote,
 } from "../src/core/pbft/index.ts";
@@ -50,7 +51,8 @@ function forgeRequest(
 ): PbftMessage {
   const genuine = readRequest(wire, cheater.config);
   if (!genuine.ok) throw new Error(genuine.error.detail);
-  return { type: "request", wire: signRequest({ ...genuine.value, ...content }, cheater).wire };
+  const forged = { ...genuine.value, segments: segmentsOf(genuine.value), ...content };
+  return { type: "request", wire: signRequest(forged, cheater).wire };
 }
 
 /** A writer's whole share of a height, filled with updates that only a signature check can refuse. */

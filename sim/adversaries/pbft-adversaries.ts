@@ -10,6 +10,7 @@ import {
   type PbftMessage,
   readRequest,
   type SignContext,
+  segmentsOf,
   signRequest,
   signVote,
 } from "../../src/core/pbft/index.ts";
@@ -130,7 +131,8 @@ export const pbftTactics: Partial<Record<AdversaryName, Tactic>> = {
   "double-asker": onMessage(["request"], (original, context) => {
     const request = readRequest(original.wire, context.config);
     if (context.peer % 2 === 0 || !request.ok) return undefined;
-    const other = signRequest({ ...request.value, nonce: new Uint8Array(16) }, context);
+    const segments = segmentsOf(request.value);
+    const other = signRequest({ ...request.value, segments, nonce: new Uint8Array(16) }, context);
     return [{ type: "request", wire: other.wire }];
   }),
 };

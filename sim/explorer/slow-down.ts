@@ -8,6 +8,7 @@ import {
   type RequestName,
   readRequest,
   type SignContext,
+  segmentsOf,
   signRequest,
 } from "../../src/core/pbft/index.ts";
 
@@ -105,10 +106,11 @@ export class SlowDown {
     const genuine = readRequest(wire, this.#signer.config);
     if (!genuine.ok) return { type: "request", wire };
     const { number } = genuine.value;
+    const segments = segmentsOf(genuine.value);
     const versions = Array.from({ length: this.#versionCount }, (_, i) =>
       i === 0
         ? genuine.value
-        : signRequest({ ...genuine.value, nonce: new Uint8Array(16).fill(i) }, this.#signer),
+        : signRequest({ number, segments, nonce: new Uint8Array(16).fill(i) }, this.#signer),
     );
     this.#versions.set(
       number,

@@ -173,6 +173,28 @@ export const pbftMutants = [
     "order-time",
   ),
   scripted("one clock moves the latest time", "sorted.at(-1 - f)", "sorted.at(-1)", "order-time"),
+  scripted(
+    "a backlogged writer sends its submissions",
+    "input.isBacklogged === true",
+    "false",
+    "participant",
+  ),
+  {
+    ...explored(
+      "early requests of any number are kept",
+      "number > row.number + earlyMax.count",
+      "(row.early = row.early.slice(-1)) && false",
+      "request-table",
+    ),
+    test: "core/pbft/amplification",
+  },
+  {
+    file: "core/broadcast/frame-relay.js",
+    find: "atMs + this.#round() * relayEveryMs, bytes)",
+    put: "atMs, 0)",
+    says: "sequential pbft: frames are relayed without a budget",
+    test: "core/pbft/amplification",
+  },
   scripted("one clock moves the earliest time", "sorted[f]", "sorted[0]", "order-time"),
   scripted(
     "a leader names a large request that few have",

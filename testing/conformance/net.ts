@@ -12,6 +12,7 @@ import {
 import { type DelegatedEffect, HostLoop, type LoopClock } from "../../src/app/host/loop/index.ts";
 import { type HostStore, openHostStore } from "../../src/app/host/store/index.ts";
 import { type Author, Prng } from "../../src/core/base/index.ts";
+import type { RelayMode } from "../../src/core/broadcast/index.ts";
 import { type Network, networkOf } from "../../src/core/committee/index.ts";
 import { type AcceptedBatch, type Algorithm, segmentOf } from "../../src/core/consensus/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
@@ -139,6 +140,7 @@ export class ConformanceWriter extends ConformanceHost {
       hostSigner: signatures.signer(`w${this.author} node`),
       verifier: signatures.verifier,
       view: this.view,
+      spreading: { mode: this.net.relayMode },
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
       recovery,
       seed: random.next(),
@@ -294,6 +296,8 @@ export class ConformanceNet {
   readonly accused: string[] = [];
   /** Hash of all traffic: equal executions have equal traces. */
   trace = "";
+  /** How writers that boot from now on broadcast large messages. */
+  relayMode: RelayMode = "direct";
   /** Link → arrival time of its last frame, milliseconds: links keep frames in order. */
   readonly #lastMs = new Map<string, number>();
   #session = 0;

@@ -24,11 +24,11 @@ export class KeyedRateLimiter<Key> {
     return fullAtMs - (this.#burst - 1) * this.#everyMs;
   }
 
-  /** Takes one token. Returns false if the key's bucket is empty. */
-  take(key: Key, atMs: number): boolean {
+  /** Takes tokens, on credit if there are too few. Returns false, and takes none, if the key's bucket is empty. */
+  take(key: Key, atMs: number, tokens = 1): boolean {
     if (atMs < this.readyMs(key)) return false;
     const fullAtMs = Math.max(atMs, this.#fullAtMs.get(key) ?? atMs);
-    this.#fullAtMs.set(key, fullAtMs + this.#everyMs);
+    this.#fullAtMs.set(key, fullAtMs + tokens * this.#everyMs);
     return true;
   }
 }

@@ -45,16 +45,26 @@ export class FrameCache {
     return this.#byWriter.get(from)?.known.has(digest) === true;
   }
 
-  /** Caches a frame, and evicts older ones of the same writer if its budget is exceeded. */
-  add(digest: Digest, relayed: RelayedFrame): void {
-    const { from, frame } = relayed;
-    assert(frame.length <= relayedBytesMax, "a relayed frame fits the budget of its writer");
+  /** Notes that a frame was seen, without keeping it. */
+  remember(from: Author, digest: Digest): void {
+    this.#framesOf(from).known.add(digest);
+  }
+
+  #framesOf(from: Author): WriterFrames {
     const cache: WriterFrames = this.#byWriter.get(from) ?? {
       frames: new Map(),
       known: new BoundedSet(knownMax, "oldest"),
       bytes: 0,
     };
     this.#byWriter.set(from, cache);
+    return cache;
+  }
+
+  /** Caches a frame, and evicts older ones of the same writer if its budget is exceeded. */
+  add(digest: Digest, relayed: RelayedFrame): void {
+    const { from, frame } = relayed;
+    assert(frame.length <= relayedBytesMax, "a relayed frame fits the budget of its writer");
+    const cache = this.#framesOf(from);
     if (cache.known.has(digest)) return;
     cache.known.add(digest);
     cache.frames.set(digest, { ...relayed, frame: toOwnBuffer(frame), served: new Map() });

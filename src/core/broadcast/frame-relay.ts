@@ -3,6 +3,7 @@ import {
   assert,
   BoundedMap,
   type Digest,
+  KeyedRateLimiter,
   type Prng,
   type Result,
 } from "../base/index.ts";
@@ -62,6 +63,11 @@ const expectedMax = 64;
 const earlyMax = { all: 8, perWriter: 2 };
 /** Time after which the record of late relays is cleared, milliseconds. */
 const latenessResetMs = 600_000;
+/**
+ * A host relays one longest frame of each writer in this time, and one for each round of consensus, after a burst of four.
+ * An honest writer sends no more, and a faulty one cannot fill the links of others. Milliseconds.
+ */
+const relayEveryMs = 1000;
 
 /**
  * Delivers the frames that writers broadcast, whatever their content. In *epidemic* mode, a writer sends a large frame
@@ -98,19 +104,27 @@ export class FrameRelay {
    */
   readonly #lateFor = new Map<Author, Set<Author>>();
   #resetAtMs = 0;
+  /** Counts the bytes of each writer's frames. */
+  readonly #budget = new KeyedRateLimiter<Author>({
+    everyMs: relayEveryMs / relayedBytesMax,
+    burst: 4 * relayedBytesMax,
+  });
+  readonly #round: () => number;
 
-  /** `from`: the frame length and the number of relays from which a frame is relayed. */
+  /** `from`: the frame length and the number of relays from which a frame is relayed. `round`: that of consensus. */
   constructor(options: {
     readonly self: Author;
     readonly writers: number;
     readonly mode: RelayMode;
     readonly random: Prng;
+    readonly round: () => number;
     readonly from?: { readonly bytes: number; readonly relays: number } | undefined;
   }) {
     this.#self = options.self;
     this.isEpidemic = options.mode === "epidemic";
     this.#faults = faultsTolerated(options.writers);
     this.#random = options.random;
+    this.#round = options.round;
     this.#thresholds = options.from ?? { bytes: relayedBytesMin, relays: relaysMin };
     this.#cache = new FrameCache(options.self);
   }
@@ -197,7 +211,7 @@ export class FrameRelay {
       case "notice":
         return this.#onNotice(peer, message.digest, atMs);
       case "relayed":
-        return this.#onRelayed(peer, message);
+        return this.#onRelayed(peer, message, atMs);
       case "wanted":
         return { frames: [], outgoing: this.#serve(peer, message.digest) };
     }
@@ -212,7 +226,7 @@ export class FrameRelay {
         peer,
         buffered.filter((item) => item !== early),
       );
-      return this.#deliver(early, digest);
+      return this.#deliver(early, digest, atMs);
     }
     const expected =
       this.#expected.get(from) ?? new BoundedMap<Digest, ExpectedFrame>(expectedMax, "oldest");
@@ -221,13 +235,13 @@ export class FrameRelay {
     return noOutput;
   }
 
-  #onRelayed(peer: Author, relayed: RelayedFrame): RelayOutput {
+  #onRelayed(peer: Author, relayed: RelayedFrame, atMs: number): RelayOutput {
     const { from, frame } = relayed;
     if (from === this.#self) return noOutput;
     const digest = sha256(frame);
     if (this.#cache.has(from, digest)) return noOutput;
     if (from === peer || this.#expected.get(from)?.has(digest) === true)
-      return this.#deliver(relayed, digest);
+      return this.#deliver(relayed, digest, atMs);
     const buffered = this.#early.get(peer) ?? [];
     const sameOrigin = buffered.filter((item) => item.from === from);
     const [oldest] = sameOrigin.length >= earlyMax.perWriter ? sameOrigin : [];
@@ -237,12 +251,18 @@ export class FrameRelay {
     return noOutput;
   }
 
-  /** Delivers a frame that its origin has vouched for, and relays it. */
-  #deliver(relayed: RelayedFrame, digest: Digest): RelayOutput {
+  /** Delivers a frame that its origin has vouched for, and relays it if the origin's budget allows. */
+  #deliver(relayed: RelayedFrame, digest: Digest, atMs: number): RelayOutput {
     const { from, frame } = relayed;
     this.#expected.get(from)?.delete(digest);
+    const frames = [{ from, frame }];
+    const bytes = Math.max(frame.length, this.#thresholds.bytes);
+    if (!this.#budget.take(from, atMs + this.#round() * relayEveryMs, bytes)) {
+      this.#cache.remember(from, digest);
+      return { frames, outgoing: [] };
+    }
     this.#cache.add(digest, relayed);
-    return { frames: [{ from, frame }], outgoing: this.#relay(relayed) };
+    return { frames, outgoing: this.#relay(relayed) };
   }
 
   // ── frames that did not arrive ──

@@ -48,7 +48,8 @@ export type ConsensusInput =
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
-  | { readonly type: "throttle"; readonly pace: Pace }
+  /** With `isBacklogged`, several batches wait for this host's execution, so its own submissions should wait too. */
+  | { readonly type: "throttle"; readonly pace: Pace; readonly isBacklogged?: boolean }
   /** This host joined a group that splits off. It never signs anything for the current group again. */
   | { readonly type: "leave" }
   | { readonly type: "tick" };

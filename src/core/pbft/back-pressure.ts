@@ -1,6 +1,6 @@
 import type { Author } from "../base/index.ts";
 import { messageCount, segmentBytes } from "../consensus/index.ts";
-import type { Request } from "./request.ts";
+import { type Request, segmentsOf } from "./request.ts";
 
 /** While execution lags, all writers together order one signature check in this time, milliseconds. */
 const msPerCheck = 0.25;
@@ -8,9 +8,9 @@ const msPerCheck = 0.25;
 const bytesPerCheck = 128;
 
 /** Estimates the signature checks that executing a request may cost. Plain messages (kind 0) cost none. */
-function checksOf({ segments }: Request): number {
+function checksOf(request: Request): number {
   let checks = 0;
-  for (const segment of segments)
+  for (const segment of segmentsOf(request))
     if (segment.kind !== 0) checks += messageCount(segment) + segmentBytes(segment) / bytesPerCheck;
   return checks;
 }

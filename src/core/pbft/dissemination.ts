@@ -1,5 +1,5 @@
-import { type Author, type Digest, KeyedRateLimiter } from "../base/index.ts";
-import type { OnItsWay, Pacing } from "../consensus/index.ts";
+import { type Author, type Digest, fail, KeyedRateLimiter } from "../base/index.ts";
+import { type OnItsWay, type Pacing, readPayload } from "../consensus/index.ts";
 import { Availability } from "./availability.ts";
 import { BackPressure } from "./back-pressure.ts";
 import type { SignContext, VerifyContext } from "./config.ts";
@@ -75,9 +75,12 @@ export class Dissemination {
   }
 
   #verify(request: Request, sender: Author): boolean {
-    if (sender === this.#deps.self || isRequestSigned(request, this.#deps)) return true;
-    this.#deps.outbox.fault(sender, { code: "BAD_SIGNATURE", detail: `request ${request.number}` });
-    return false;
+    if (sender === this.#deps.self) return true;
+    const checked = isRequestSigned(request, this.#deps)
+      ? readPayload(request.payload)
+      : fail("BAD_SIGNATURE", `request ${request.number}`);
+    if (!checked.ok) this.#deps.outbox.fault(sender, checked.error);
+    return checked.ok;
   }
 
   /** Whether a request is small, or a quorum says that it has it. */

@@ -36,7 +36,7 @@ export { conflictOf } from "./misbehaviour.ts";
 export { readOutline, recount } from "./outline.ts";
 export type { Certified, Proposal, ProvenRoundChange } from "./proposal.ts";
 export { actionRecord, type PbftRecord } from "./records.ts";
-export { type RequestName, readRequest, signRequest } from "./request.ts";
+export { type RequestName, readRequest, segmentsOf, signRequest } from "./request.ts";
 export { restore } from "./restore.ts";
 export {
   type Ballot,

@@ -74,6 +74,7 @@ export class PbftParticipant implements Consensus {
   #convicted: ReadonlySet<Author> = new Set();
   #repeat: { readonly atMs: number; readonly afterMs: number };
   #isStarted = false;
+  #isBacklogged = false;
   #hasLeft: boolean;
 
   constructor(config: PbftConfig, parts: ParticipantParts) {
@@ -190,6 +191,7 @@ export class PbftParticipant implements Consensus {
         return;
       case "throttle":
         this.#requests.backPressure.isLagging = input.pace !== "full";
+        this.#isBacklogged = input.isBacklogged === true;
         return;
       case "leave":
         this.#hasLeft = true;
@@ -357,7 +359,8 @@ export class PbftParticipant implements Consensus {
   }
 
   #sendRequests(): void {
-    if (!this.#isStarted || this.#hasLeft) return;
+    if (!this.#isStarted || this.#hasLeft || (this.#isBacklogged && !this.#recovery.isActive))
+      return;
     const { last, prepare } = this.#voter.state;
     this.#requests.sendOwn({ last, accepted: prepare?.proposal.header }, this.#recovery.isActive);
   }

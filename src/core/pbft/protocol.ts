@@ -14,7 +14,7 @@ import {
   readDecidedRecord,
   readRecord,
 } from "./records.ts";
-import { acceptedBatch } from "./request.ts";
+import { acceptedBatch, segmentsOf } from "./request.ts";
 
 function batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch {
   const requests = parts.map((part) => (part as RequestRecord).request);
@@ -39,7 +39,10 @@ export function sequentialProtocol(
       ),
     readRecord: (type, bytes) => readRecord(type, bytes, config),
     batchOf,
-    payloadOf: (record) => (record as Partial<RequestRecord>).request?.segments ?? [],
+    payloadOf: (record) =>
+      (record as PbftRecord).kind === "request"
+        ? segmentsOf((record as RequestRecord).request)
+        : [],
     isVouchedFor: (records, { guard }) =>
       guard === 0 || records.some((record) => guardCoveredBy(record as PbftRecord) >= guard),
     toleratesFailedWrites: () => true,

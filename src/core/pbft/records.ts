@@ -1,6 +1,6 @@
 import { fail, ok, type Result } from "../base/index.ts";
 import { encode, fields, natural, read, type Shape, type Value } from "../codec/index.ts";
-import type { LogRecord, RecordName } from "../consensus/index.ts";
+import { type LogRecord, type RecordName, readPayload } from "../consensus/index.ts";
 import type { Action } from "./agreement.ts";
 import { heightShape, type PbftConfig } from "./config.ts";
 import {
@@ -104,7 +104,9 @@ export function readRequestRecord(bytes: Uint8Array, config: PbftConfig): Result
   if (!logged.ok) return logged;
   const [height, wire] = logged.value;
   const request = readRequest(wire, config);
-  return request.ok ? ok(requestRecord(request.value, height, bytes)) : request;
+  if (!request.ok) return request;
+  const segments = readPayload(request.value.payload);
+  return segments.ok ? ok(requestRecord(request.value, height, bytes)) : segments;
 }
 
 /** Reads a batch from the log or from a peer, unverified. Error codes: MALFORMED_*, NOT_CANONICAL. */

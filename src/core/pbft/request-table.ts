@@ -8,11 +8,14 @@ interface Row {
   number: number;
   /** That request, verified. */
   next: Request | undefined;
-  /** Its newest requests with later numbers, unverified, in ascending order. */
+  /** The first version that it has sent of each following request, unverified. */
   early: readonly Request[];
 }
 
-/** Limits on a writer's early requests: their number, and their size as a multiple of the longest request. */
+/**
+ * Limits on a writer's early requests: how far their numbers are ahead, and their size as a multiple of the longest
+ * request. None is ever evicted, so a writer gets a further one kept only when one of its requests is ordered.
+ */
 const earlyMax = { count: 4, size: 2 };
 /** Headers whose requests are kept at once: the proposed one, and the prepared one. */
 const pinnedHeadersMax = 2;
@@ -64,12 +67,12 @@ export class RequestTable {
     const row = this.#rows[author];
     if (row === undefined || number < row.number) return false;
     if (number === row.number) return this.#addNext(request, author, false);
+    if (number > row.number + earlyMax.count) return false;
     if (row.early.some((one) => one.number === number)) return false;
-    const early = [...row.early, request].sort((a, b) => a.number - b.number);
-    while (early.length > earlyMax.count || bytesOf(early) > earlyMax.size * requestBytesMax())
-      early.shift();
+    const early = [...row.early, request];
+    if (bytesOf(early) > earlyMax.size * requestBytesMax()) return false;
     row.early = early;
-    return early.includes(request);
+    return true;
   }
 
   /**

@@ -32,7 +32,8 @@ export interface RequestName {
 export interface Request extends RequestName {
   /** Drawn at random when its author's process started. */
   readonly nonce: Uint8Array;
-  readonly segments: readonly Segment[];
+  /** Decoded, it can take ten times the memory, so only {@link segmentsOf} does that. */
+  readonly payload: Uint8Array;
   /** What the signature covers. */
   readonly body: Digest;
   readonly signature: Uint8Array;
@@ -52,7 +53,7 @@ export const smallRequestBytesMax = 16_384;
 
 export const isLarge = ({ wire }: Request): boolean => wire.length > smallRequestBytesMax;
 
-type Content = Pick<Request, "author" | "number" | "nonce"> & { readonly payload: Uint8Array };
+type Content = Pick<Request, "author" | "number" | "nonce" | "payload">;
 
 function bodyOf({ author, number, nonce, payload }: Content, { domain }: PbftConfig): Digest {
   return taggedDigest("request", encode([domain, author, number, nonce, sha256Bytes(payload)]));
@@ -61,9 +62,17 @@ function bodyOf({ author, number, nonce, payload }: Content, { domain }: PbftCon
 const digestOf = (body: Digest, signature: Uint8Array): Digest =>
   taggedDigest("request", encode([fromHex(body), signature]));
 
+/** Returns a view instead of a second copy. Only the signature follows the payload, in 66 bytes. */
+const payloadIn = (wire: Uint8Array, { length }: Uint8Array): Uint8Array =>
+  wire.subarray(-66 - length, -66);
+
 /** Signs this writer's request with the given number. */
 export function signRequest(
-  { number, nonce, segments }: Pick<Request, "number" | "nonce" | "segments">,
+  {
+    number,
+    nonce,
+    segments,
+  }: Pick<Request, "number" | "nonce"> & { readonly segments: readonly Segment[] },
   { config, self: author, sign }: SignContext,
 ): Request {
   assert(number > 0 && nonce.length === nonceBytes, "peers accept the number and the nonce");
@@ -72,7 +81,16 @@ export function signRequest(
   const signature = sign(signingBytes("request", body));
   const wire = encode([author, number, nonce, payload, signature]);
   const digest = digestOf(body, signature);
-  return { author, number, digest, nonce, segments, body, signature, wire };
+  return {
+    author,
+    number,
+    digest,
+    nonce,
+    payload: payloadIn(wire, payload),
+    body,
+    signature,
+    wire,
+  };
 }
 
 const requestShape: Shape<Content & Pick<Request, "signature">> = (value, what) => {
@@ -86,17 +104,22 @@ const requestShape: Shape<Content & Pick<Request, "signature">> = (value, what) 
   };
 };
 
-/** Reads a request without verifying its signature. Error codes: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS. */
+/** Reads a request without checking its signature or its payload. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readRequest(encoded: Uint8Array, config: PbftConfig): Result<Request> {
   const wire = detachView(encoded);
   const decoded = read(wire, requestShape, "request", 6);
   if (!decoded.ok) return decoded;
-  const { author, number, nonce, payload, signature } = decoded.value;
-  const segments = readPayload(payload);
-  if (!segments.ok) return segments;
   const body = bodyOf(decoded.value, config);
+  const { signature, payload } = decoded.value;
   const digest = digestOf(body, signature);
-  return ok({ author, number, digest, nonce, segments: segments.value, body, signature, wire });
+  return ok({ ...decoded.value, payload: payloadIn(wire, payload), digest, body, wire });
+}
+
+/** Decodes the payload of a request that is verified, or was read as a record. */
+export function segmentsOf({ payload }: Request): readonly Segment[] {
+  const segments = readPayload(payload);
+  assert(segments.ok, "the payload has been checked");
+  return segments.value;
 }
 
 export function isRequestSigned(request: Request, { config, verifier }: VerifyContext): boolean {
@@ -112,7 +135,7 @@ export function acceptedBatch(
   ticketsOf: (request: Request) => readonly number[] = () => [],
 ): AcceptedBatch {
   const payloads = requests
-    .filter(({ segments }) => segments.length > 0)
-    .map((one) => ({ author: one.author, segments: one.segments, tickets: ticketsOf(one) }));
+    .map((one) => ({ author: one.author, segments: segmentsOf(one), tickets: ticketsOf(one) }))
+    .filter(({ segments }) => segments.length > 0);
   return { index, digest, tsMs, payloads };
 }

@@ -22,6 +22,7 @@ import {
 } from "../consensus/index.ts";
 import { encodeHeld, type MirrorState, messageKinds } from "../mirror/index.ts";
 import { Accountability, type AccountabilityEffect, type HostReport } from "./accountability.ts";
+import { BacklogDetector } from "./backlog-detector.ts";
 import type { HostInput, HostRecord, HostStep, WriterEffect, WriterVitals } from "./effects.ts";
 import {
   decodeHostMessage,
@@ -53,7 +54,11 @@ export class WriterHost {
   /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
-  #pace: Pace = "full";
+  readonly #backlog = new BacklogDetector();
+  #throttle: { readonly pace: Pace; readonly isBacklogged: boolean } = {
+    pace: "full",
+    isBacklogged: false,
+  };
   /** The time of the step in progress. */
   #nowMs = 0;
   #step = new StepBuilder<HostRecord, WriterEffect>();
@@ -63,7 +68,8 @@ export class WriterHost {
     const { author: self, network, seed, spreading = { mode: "direct" } } = options;
     const writers = network.writers.length;
     const random = new Prng(seed ^ 0x5bead);
-    this.#spreading = new FrameRelay({ self, writers, random, ...spreading });
+    const round = (): number => this.#consensus.progress.round;
+    this.#spreading = new FrameRelay({ self, writers, random, round, ...spreading });
     this.#consensus = createConsensus(options, this.#spreading);
     this.#replica = new Replica(options);
   }
@@ -431,11 +437,7 @@ export class WriterHost {
   // ── after every input ──
 
   #afterInput(nowMs: number): void {
-    const { pace } = this.#replica;
-    if (pace !== this.#pace) {
-      this.#pace = pace;
-      this.#stepConsensus({ type: "throttle", pace }, nowMs);
-    }
+    this.#updateThrottle(nowMs);
     this.#onConsensusStep(this.#consensus.look(nowMs), nowMs);
     this.#requestMissingFrames(this.#time.read(nowMs));
     this.#pollAccountability(nowMs);
@@ -446,12 +448,24 @@ export class WriterHost {
     if (this.#consensus.isCurrent) this.#onReplicaEffects(this.#replica.renew(nowMs));
   }
 
+  #updateThrottle(nowMs: number): void {
+    const { pace, progress } = this.#replica;
+    const isBacklogged = this.#backlog.poll(progress, this.#time.read(nowMs));
+    this.#wakeAt(this.#backlog.wakeAtMs);
+    if (pace === this.#throttle.pace && isBacklogged === this.#throttle.isBacklogged) return;
+    this.#throttle = { pace, isBacklogged };
+    this.#stepConsensus({ type: "throttle", ...this.#throttle }, nowMs);
+  }
+
+  #wakeAt(atMs: number): void {
+    if (Number.isFinite(atMs))
+      this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(atMs) });
+  }
+
   /** Requests frames that other writers should have relayed. */
   #requestMissingFrames(atMs: number): void {
     this.#sendAll(this.#spreading.poll(atMs));
-    const { wakeAtMs } = this.#spreading;
-    if (Number.isFinite(wakeAtMs))
-      this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
+    this.#wakeAt(this.#spreading.wakeAtMs);
   }
 
   /** Updates the opinions on other writers, and handles the resulting effects. */
@@ -464,9 +478,7 @@ export class WriterHost {
     };
     const effects = this.#accountability?.poll(progress, atMs, nowMs) ?? [];
     for (const effect of effects) this.#onAccountabilityEffect(effect, nowMs);
-    const wakeAtMs = this.#accountability?.wakeAtMs(atMs);
-    if (wakeAtMs !== undefined && Number.isFinite(wakeAtMs))
-      this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
+    this.#wakeAt(this.#accountability?.wakeAtMs(atMs) ?? Number.POSITIVE_INFINITY);
   }
 
   #onAccountabilityEffect(effect: AccountabilityEffect, nowMs: number): void {

@@ -21,6 +21,7 @@ import { tier } from "../../support/scope.ts";
 const hopMs = 20;
 const spreadingOf = (self: number, writers: number, mode: RelayMode = "epidemic") =>
   new FrameRelay({
+    round: () => 0,
     self: Author(self),
     writers,
     mode,
@@ -288,7 +289,7 @@ describe("messages that writers pass on for one another", () => {
       // A frame that is kept no longer is known nevertheless.
       for (let i = 0; i < 20; i++) {
         const other = { ...relayed, frame: Buffer.alloc(relayedBytesMax, i + 20) };
-        assert.equal(hear(3, other).length, 2);
+        assert.equal(hear(3, other).length, 0, "the budget of writer 3 is used up");
       }
       for (let i = 0; i < 20; i++)
         hear(3, { type: "notice", digest: sha256(Buffer.alloc(relayedBytesMax, i + 20)) });

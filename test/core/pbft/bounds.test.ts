@@ -21,10 +21,10 @@ import {
 import { votingConfigOf } from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
-/** What `docs/spec/pbft.md` allows for one writer: votes, its own requests, and those of two headers. */
-const bytesPerWriter = 16 * 16 * 1024 + 2.5 * 2 ** 20;
+/** What `docs/spec/pbft.md` allows for one writer: votes and its own requests. */
+const bytesPerWriter = 16 * 16 * 1024 + 1.5 * 2 ** 20;
 /** What the engine may allocate besides, such as compiled code. */
-const noiseBytes = 2 * 2 ** 20;
+const noiseBytes = 2 ** 20;
 
 function liveBytes(): number {
   setFlagsFromString("--expose-gc");
@@ -56,7 +56,8 @@ function* messagesOf(step: number, signer: SignContext): Generator<PbftMessage> 
   const vote = signVote({ ...ballot, phase: "prepare" } as const, signer);
   const change = signVote({ ...position, phase: "round-change", prepared: null } as const, signer);
   const certificate = { ...vote, signatures: authors.map((author) => ({ ...vote, author })) };
-  const segments = [segmentOf(0, Array(7).fill(Buffer.alloc(limits.messageBytesMax, step)))];
+  // Many segments take the most memory when they are decoded.
+  const segments = Array(limits.segmentsMax).fill(segmentOf(0, [Buffer.alloc(105, step)]));
   yield {
     type: "status",
     ...config,

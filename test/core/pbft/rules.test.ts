@@ -263,3 +263,18 @@ test("a writer recovers if a peer shows it a forgotten vote, but not for a forge
   writer.propose([writer.request(2)]);
   assert.deepEqual([writer.consensus.vitals.isSigning, writer.count("prepare")], [false, 0]);
 });
+
+test("a backlogged writer keeps voting, and sends its submissions afterwards as one request", () => {
+  const writer = new Subject(3);
+  writer.step({ type: "throttle", pace: "full", isBacklogged: true });
+  for (const ticket of [1, 2, 3])
+    writer.step({ type: "submit", ticket, segment: segmentOf(0, [Buffer.from("own")]) });
+  writer.propose([writer.request(2)]);
+  assert.deepEqual([writer.count("prepare"), writer.count("request")], [1, 0]);
+  writer.step({ type: "throttle", pace: "full", isBacklogged: false });
+  const requests = writer.sent.flatMap((one) => (one.type === "request" ? [one.wire] : []));
+  assert.deepEqual(
+    requests.map((wire) => Buffer.from(wire).toString().match(/own/g)?.length),
+    [3],
+  );
+});
