@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { request } from "undici";
 import { bulkHeader } from "../src/app/shared/http/index.ts";
-import { limits } from "../src/core/base/index.ts";
+import { compareText, limits } from "../src/core/base/index.ts";
 import { sha256 } from "../src/core/crypto/index.ts";
 import { type Change, listBytesMaxOf } from "../src/core/mirror/index.ts";
 import { createKeyFile } from "../src/io/files/index.ts";
@@ -78,10 +78,11 @@ async function send(net: Net, route: string, body?: Uint8Array): Promise<void> {
   }
 }
 
+const treeOf = ({ key }: Publisher): string => `t${key.signer.publicKey.slice(0, 8)}`;
+
 /** Uploads an update as one list, which no command would do at this size. Returns a function that submits it. */
 async function upload(net: Net, publisher: Publisher, { changes, blobs }: Upload) {
-  const tree = `t${publisher.key.signer.publicKey.slice(0, 8)}`;
-  const { update, bytes } = publisher.sign({ tree, baseHeight: 0, changes });
+  const { update, bytes } = publisher.sign({ tree: treeOf(publisher), baseHeight: 0, changes });
   await send(net, "POST", update.wire);
   await send(net, `PUT /${update.id}/changes`, bytes);
   const items = blobs?.flatMap((blob) => [bulkHeader(sha256(blob), blob.length), blob]);
@@ -134,6 +135,29 @@ const scenarios: Readonly<Record<string, (setting: Setting) => Promise<number>>>
         3 * directories,
       );
     return (3 + 2 * rounds) * publishers.length;
+  },
+  // One directory gets 250 MB of link targets. A client lists it after each update, and a short list then deletes all.
+  async targets({ net, publishers, changes }) {
+    const [lists, count] = [20, Math.ceil(changes / 32)];
+    // Names in the order of their hashes share nodes, so that each list rewrites few.
+    const names = times(lists * count, (i) => `${i}`.padEnd(32, "x"))
+      .map((name) => ({ name, hash: sha256(Buffer.from(name)) }))
+      .sort((a, b) => compareText(a.hash, b.hash))
+      .map(({ name }) => name);
+    const target = "€".padEnd(limits.symlinkBytesMax - 2, '"');
+    const { height } = await net.host("w0").status();
+    for (let i = 0; i < lists; i++) {
+      const part = names.slice(i * count, (i + 1) * count).map((name) => link(name, target));
+      for (const one of publishers) await (await upload(net, one, { changes: part }))();
+      await net.agree(height + (i + 1) * publishers.length, 300_000);
+      for (const one of publishers)
+        await (await request(`${net.host("w0").http}/${treeOf(one)}/`)).body.text();
+    }
+    for (const one of publishers) {
+      const removals = names.map((name) => ({ ...link(name), leaf: undefined }));
+      await (await upload(net, one, { changes: removals }))();
+    }
+    return lists * publishers.length;
   },
   // While a full commit executes, each key uploads further lists at once, whose files never come.
   async abandoned({ net, publishers, changes }) {

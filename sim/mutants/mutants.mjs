@@ -457,7 +457,7 @@ export const mutants = [
   },
   {
     file: "core/mirror/tree/tree.js",
-    find: "direct === undefined || meetsExpectation(leafOf(old), direct)",
+    find: "direct === undefined || (group.isMet ?? meetsExpectation(undefined, direct))",
     put: "true",
     says: "conflicts are not seen",
   },
@@ -583,8 +583,8 @@ export const mutants = [
   },
   {
     file: "core/mirror/tree/directory.js",
-    find: "if (names.has(name))\n                    found.set(name, entry);",
-    put: "found.set(name, entry);",
+    find: "if (names.has(named.name))",
+    put: "if (true)",
     says: "many lookups find what was not asked for",
   },
   // ── opinions, evidence, splits ──

@@ -95,7 +95,11 @@ export class Execution {
     this.#waste = new WasteBudget(ledger);
     const nodes = new MeteredNodes(ledger);
     const read: NodeReader = (root) => nodes.read(root);
-    this.#store = new DirectoryStore(read, (root, node) => nodes.write(root, node));
+    this.#store = new DirectoryStore(
+      read,
+      (root, node) => nodes.write(root, node),
+      (characters) => nodes.onSearched(characters),
+    );
     this.#pending = new PendingUpdates({
       ledger,
       config,

@@ -215,6 +215,13 @@ export {
 } from "./threshold/signing-rules.ts";
 export { messagesPerRequestMax } from "./threshold/signings.ts";
 export {
+  firstEntries,
+  type ListingWindow,
+  listingNames,
+  listingWindow,
+  streamLeaves,
+} from "./tree/bounded-listing.ts";
+export {
   blobsOf,
   type Change,
   type ChangeList,

@@ -53,12 +53,35 @@ describe("listings", () => {
         seen,
         store.list(root).map(({ name }) => name),
       );
-      const once = reads / 2;
+      reads = 0;
       await Promise.all(Array.from({ length: 20 }, () => listings.page(store, root)));
-      assert.equal(reads / 2, once, "cached nodes were read again");
+      assert.equal(reads, 20, "only the top node is read again");
       assert.deepEqual((await listings.page(store, root, { after: "~" })).entries, []);
     },
   );
+
+  test("long links make pages and windows shorter, and none is lost", tier("ci"), async () => {
+    const link: Entry = { kind: "link", target: "x".repeat(4000) };
+    const names = Array.from({ length: 7000 }, (_, i) => `${i}`).sort();
+    const root = store.edit(undefined, new Map(names.map((name) => [name, link])))?.root;
+    const listings = new Listings();
+    for (const find of ["", "1", "699"]) {
+      const seen: string[] = [];
+      for (let after: string | undefined = ""; after !== undefined; ) {
+        const { entries, more } = await listings.page(store, root, { after, find });
+        assert.ok(entries.length < 512);
+        seen.push(...entries.map(({ name }) => name));
+        after = more;
+      }
+      assert.deepEqual(
+        seen,
+        names.filter((name) => name.includes(find)),
+      );
+    }
+    reads = 0;
+    await listings.page(store, root);
+    assert.ok(reads > 1, "the whole directory is cached");
+  });
 
   test("building a listing does not block the event loop", tier("ci"), async () => {
     const root = directoryOf(20_000);

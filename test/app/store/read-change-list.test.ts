@@ -10,7 +10,11 @@ import type { BlobStore } from "../../../src/io/ports/index.ts";
 const list = encodeChanges({ tree: "t", baseHeight: 0, changes: [] });
 
 /** Returns how often a blob of this size and beginning is read whole. */
-async function readsOf(size: number, beginning: Uint8Array): Promise<number> {
+async function readsOf(
+  size: number,
+  beginning: Uint8Array,
+  largestBudget: number = limits.changesMax,
+): Promise<number> {
   let reads = 0;
   const blobs = {
     size: () => size,
@@ -22,7 +26,7 @@ async function readsOf(size: number, beginning: Uint8Array): Promise<number> {
       return beginning;
     },
   };
-  await readChangeList(blobs as unknown as BlobStore, sha256(beginning));
+  await readChangeList(blobs as unknown as BlobStore, sha256(beginning), { largestBudget });
   return reads;
 }
 
@@ -30,4 +34,9 @@ test("a large blob is read as a change list only if it can be one", async () => 
   assert.equal(await readsOf(limits.changeListBytesMax, list), 1);
   assert.equal(await readsOf(limits.changeListBytesMax + 1, list), 0);
   assert.equal(await readsOf(limits.changeListBytesMax, Buffer.from("a file")), 0);
+});
+
+test("a list that no commit of the network could take is not read, whatever a record says", async () => {
+  assert.equal(await readsOf(16_000_000, list, limits.commitChanges), 1);
+  assert.equal(await readsOf(16_000_001, list, limits.commitChanges), 0);
 });

@@ -103,7 +103,7 @@ describe("what one commit may publish", () => {
     assert.deepEqual(replica.outcomes(), ["malformed", "published", "busy"]);
   });
 
-  test("small lists are charged for the nodes that they rewrite, and a refused one leaves none", () => {
+  test("small lists are charged for the nodes that they read or rewrite, and a refused one leaves none", () => {
     const replica = newReplica();
     const link = (path: string, bytes: number): Change => ({
       path,
@@ -127,6 +127,10 @@ describe("what one commit may publish", () => {
     publish([link("c/x", 1)]);
     const outcomes = ["malformed", "published", "published", "busy", "published"];
     assert.deepEqual(replica.outcomes().slice(1), outcomes);
+    // Deletions write almost nothing, also of names that do not exist, but they read the same nodes.
+    for (const name of ["absent", "long"])
+      publish(["a", "b", "c"].map((one) => ({ ...link(`${one}/${name}`, 1), leaf: undefined })));
+    assert.deepEqual(replica.outcomes().slice(-2), ["malformed", "malformed"]);
   });
 
   test("a switch conflicts if its merge alone rewrites too many nodes", (t) => {

@@ -56,8 +56,10 @@ describe("directories", () => {
         const fresh = new Memory().store.edit(undefined, model);
         assert.equal(root, fresh?.root);
         const asked = Array.from({ length: 40 }, (_, n) => `n${2 * n}`);
+        const found = new Map();
+        runToEnd(memory.store.finding(root, asked, ({ name, entry }) => found.set(name, entry)));
         assert.deepEqual(
-          new Map(runToEnd(memory.store.getMany(root, asked))),
+          found,
           new Map(asked.flatMap((name) => (model.has(name) ? [[name, model.get(name)]] : []))),
         );
         for (const name of asked.slice(0, 5))

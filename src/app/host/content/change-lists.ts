@@ -46,7 +46,7 @@ function shared<T>(
  */
 export class ChangeLists {
   readonly #blobs: BlobStore;
-  readonly #changesMax: number;
+  readonly #budget: ListBudget;
   readonly #cached: LRUCache<Digest, EncodedChanges>;
   /** Reads in progress, which all their callers share. Bound: one per stored blob. */
   readonly #reading = new Map<Digest, Promise<EncodedChanges>>();
@@ -57,7 +57,7 @@ export class ChangeLists {
 
   constructor(blobs: BlobStore, budget: ListBudget = largest) {
     const longestBytes = limits.changeListBytesMax / Math.min(weightMax, quotaWeightOf(budget));
-    this.#changesMax = budget.largestBudget;
+    this.#budget = { commitChanges: budget.commitChanges, largestBudget: budget.largestBudget };
     this.#blobs = blobs;
     this.#cached = new LRUCache({
       maxSize: Math.ceil(1.25 * longestBytes),
@@ -78,7 +78,7 @@ export class ChangeLists {
   async read(digest: Digest): Promise<EncodedChanges> {
     const cached = this.get(digest);
     const read = async (): Promise<EncodedChanges> =>
-      this.add(digest, await readChangeList(this.#blobs, digest));
+      this.add(digest, await readChangeList(this.#blobs, digest, this.#budget));
     return cached ?? shared(this.#reading, digest, read);
   }
 
@@ -122,7 +122,7 @@ export class ChangeLists {
     const cached = this.get(digest);
     if (cached !== undefined) return cached;
     // No commit of this network can have published it, and decoding it could take all memory.
-    const list = countChanges(encoded.bytes) > this.#changesMax ? noList : encoded;
+    const list = countChanges(encoded.bytes) > this.#budget.largestBudget ? noList : encoded;
     if (list.memoryBytes >= large.memoryBytes) this.#evictIdleLargeLists();
     this.#cached.set(digest, list);
     return list;

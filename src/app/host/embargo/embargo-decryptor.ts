@@ -1,6 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import {
   CodedError,
+  compareText,
   type Digest,
   hasCode,
   limits,
@@ -8,12 +9,12 @@ import {
 } from "../../../core/base/index.ts";
 import { sha256, type Verifier } from "../../../core/crypto/index.ts";
 import {
-  leavesOf,
   lookup,
   type MirrorEvent,
   type MirrorState,
   readOpenedEmbargo,
   readUpdate,
+  streamLeaves,
   type UpdateRecord,
 } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore, type StateStore } from "../../../io/ports/index.ts";
@@ -214,16 +215,23 @@ export class EmbargoDecryptor {
   #parts(tree: string, trees: Digest | undefined): ReadonlyMap<Digest, number> {
     const { directories } = this.#deps.archive;
     const root = lookup(directories, trees, [tree]);
-    const parts = new Map<Digest, number>();
-    for (const { leaf } of root?.kind === "directory" ? leavesOf(directories, root.root) : []) {
+    const files: { readonly order: string; readonly digest: Digest; readonly size: number }[] = [];
+    const leaves = root?.kind === "directory" ? streamLeaves(directories, root.root) : [];
+    // Each file but the last has 64 MiB.
+    let count = 0;
+    for (const { path, leaf } of leaves) {
       if (leaf.kind !== "file") continue;
-      // Ciphertext never repeats. A file that is listed a million times would keep this host busy for days.
-      if (parts.has(leaf.digest))
-        throw new CodedError("MALFORMED_EMBARGO", "the ciphertext lists the same file twice");
-      // Each file but the last has 64 MiB.
-      if (parts.set(leaf.digest, leaf.size).size > partsMax)
+      // Each file but the last has 64 MiB, and a short name.
+      count += Math.ceil(path.length / 64);
+      if (count > partsMax)
         throw new CodedError("MALFORMED_EMBARGO", "the ciphertext has too many files");
+      files.push({ ...leaf, order: path.replaceAll("/", "\0") });
     }
+    files.sort((a, b) => compareText(a.order, b.order));
+    const parts = new Map(files.map(({ digest, size }) => [digest, size]));
+    // Ciphertext never repeats. A file that is listed many times would keep this host busy for days.
+    if (parts.size < files.length)
+      throw new CodedError("MALFORMED_EMBARGO", "the ciphertext lists the same file twice");
     return parts;
   }
 

@@ -1,3 +1,4 @@
+import { listingNames } from "../../../core/mirror/index.ts";
 import { DelayedView, expeditedTree } from "../../client/waiting-period/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import { heightAt } from "../gateway/index.ts";
@@ -12,7 +13,7 @@ export function storedView(archive: Archive, heads: Heads, periodMs: number): De
     const record = archive.height(height);
     const entry = record && archive.entry(record, expeditedTree, [tree]);
     if (entry?.kind !== "directory") return [];
-    return (await runInSlices(archive.directories.listing(entry.root))).map(({ name }) => name);
+    return (await runInSlices(listingNames(archive.directories, entry.root))) ?? [];
   };
   const newest = { height, leaseS, tsMs: timeOf(height) };
   return new DelayedView(

@@ -1,5 +1,10 @@
 import { CodedError, type Digest } from "../../../core/base/index.ts";
-import { type DirectoryStore, type Entry, lookup } from "../../../core/mirror/index.ts";
+import {
+  type DirectoryStore,
+  type Entry,
+  listingNames,
+  lookup,
+} from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { RepositoryView } from "../../shared/packages/index.ts";
@@ -25,9 +30,10 @@ export function storedRepository(
     entry: async (path) => at(path),
     list: async (path) => {
       const entry = at(path);
-      return entry?.kind === "directory"
-        ? (await runInSlices(directories.listing(entry.root))).map(({ name }) => name)
-        : [];
+      if (entry?.kind !== "directory") return [];
+      const names = await runInSlices(listingNames(directories, entry.root));
+      if (names !== undefined) return names;
+      throw new CodedError("NOT_WITNESSED", `${path} has too many entries for a repository`);
     },
     read: async (path) => {
       const entry = at(path);

@@ -26,9 +26,12 @@ export async function readNamedHeights(
   if (tree?.kind !== "directory") return { heights: [], blobs: [] };
   // Bound: one entry per name. Only publishers with a grant for this tree can add names.
   const sizes = new Map<Digest, number>();
-  for (const { entry } of await runInSlices(archive.directories.listing(tree.root)))
-    if (entry.kind === "file" && entry.size <= limits.nameBytesMax)
-      sizes.set(entry.digest, entry.size);
+  await runInSlices(
+    archive.directories.visiting(tree.root, ({ entry }) => {
+      if (entry.kind === "file" && entry.size <= limits.nameBytesMax)
+        sizes.set(entry.digest, entry.size);
+    }),
+  );
   // A host that mirrors only some trees does not replicate the names.
   const missing = new Map([...sizes].filter(([digest]) => !store.blobs.has(digest)));
   for (const digest of missing.keys()) store.blobs.space.prioritise(digest);

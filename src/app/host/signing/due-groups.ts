@@ -8,13 +8,19 @@ export class DueGroups<Due> {
   /** Bound: `max` items (100 000 unsigned files) or a single group; lives for one scan of a tree. */
   readonly groups = new Map<string, Due[]>();
   readonly #max: number;
+  readonly #weightOf: (item: Due) => number;
   /** The highest group name that is still accepted. */
   #lastGroup = "fff";
   #count = 0;
 
-  /** Keeps up to `max` items, or a single group of any size. */
-  constructor(max: number) {
+  /** Keeps items up to a total weight of `max`, or a single group of any size. */
+  constructor(max: number, weightOf: (item: Due) => number = () => 1) {
     this.#max = max;
+    this.#weightOf = weightOf;
+  }
+
+  #weigh(items: readonly Due[]): number {
+    return items.reduce((sum, item) => sum + this.#weightOf(item), 0);
   }
 
   static groupOf(path: string): string {
@@ -35,7 +41,7 @@ export class DueGroups<Due> {
     const group = this.groups.get(name) ?? [];
     this.groups.set(name, group);
     group.push(...due);
-    this.#count += due.length;
+    this.#count += this.#weigh(due);
     if (this.#count > this.#max && this.groups.size > 1) this.#dropUpperHalf();
   }
 
@@ -44,7 +50,7 @@ export class DueGroups<Due> {
     const names = [...this.groups.keys()].sort();
     const half = names.length >> 1;
     for (const name of names.slice(half)) {
-      this.#count -= this.groups.get(name)?.length ?? 0;
+      this.#count -= this.#weigh(this.groups.get(name) ?? []);
       this.groups.delete(name);
     }
     this.#lastGroup = names[half - 1] ?? "";

@@ -5,11 +5,11 @@ import {
   fingerprint,
   type KeyRule,
   type Leaf,
-  leavesOf,
   lookup,
   rulesForPath,
   signatureFilePaths,
   signingRules,
+  streamLeaves,
   writeRule,
 } from "../../../core/mirror/index.ts";
 import type { UnsignedReport } from "../../shared/api/index.ts";
@@ -37,6 +37,9 @@ const passesMax = 5;
 /** Files that are examined in one batch, and unsigned files that one pass collects. */
 const coveredAtOnce = 10_000;
 const dueMax = 100_000;
+/** A file with a long path or link target counts as several. */
+const weightOf = ({ path, leaf }: UnsignedFile): number =>
+  Math.ceil((path.length + (leaf.kind === "link" ? leaf.target.length : 0)) / 128);
 const filesPerStep = 1000;
 /** A file, and the signing rules that match it. */
 interface CoveredFile {
@@ -224,10 +227,10 @@ export class Renewals {
     attempt: Attempt,
   ): Promise<DueGroups<UnsignedFile>> {
     const { archive, role } = this.#deps;
-    const due = new DueGroups<UnsignedFile>(dueMax);
+    const due = new DueGroups<UnsignedFile>(dueMax, weightOf);
     const root = lookup(archive.directories, role.state.trees, [tree]);
     if (root?.kind !== "directory") return due;
-    const leaves = leavesOf(archive.directories, root.root);
+    const leaves = streamLeaves(archive.directories, root.root);
     for (;;) {
       const covered = await runInSlices(nextCovered(leaves, rules));
       if (covered.length === 0 || attempt.isObsolete()) return due;

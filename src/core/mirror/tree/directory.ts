@@ -1,6 +1,5 @@
 import {
   assert,
-  BoundedMap,
   compareText,
   type Digest,
   defined,
@@ -23,16 +22,15 @@ import {
   nodeBytesMax,
   nodeDigest,
 } from "./directory-node.ts";
-import { type Entry, entryValue, type NamedEntry } from "./entry.ts";
+import { type Entry, entryBytes, entryValue, type NamedEntry, textLength } from "./entry.ts";
 
 /** Work of reading or writing a node, in the unit of {@link Steps}. */
 const nodeWork = 3;
 const namesPerStep = 256;
-/**
- * The number of decoded nodes that {@link DirectoryStore.remembering} keeps: enough for a directory of a few thousand
- * entries.
- */
-const cachedNodesMax = 512;
+/** The decoded nodes that {@link DirectoryStore.remembering} keeps, bytes: a directory of a few thousand entries. */
+const cachedBytesMax = 2 * 2 ** 20;
+/** The memory of a decoded inner node, bytes. */
+const innerBytes = 2048;
 
 /** Stores a node that an update created. */
 export type NodeWriter = (root: Digest, node: Uint8Array) => void;
@@ -64,10 +62,17 @@ interface EntryPair {
 export class DirectoryStore implements Directories {
   readonly #read: NodeSource;
   readonly #write: NodeWriter;
+  readonly #onSearched: (characters: number) => void;
 
-  constructor(read: NodeSource, write: NodeWriter) {
+  /** `onSearched` gets the {@link textLength} of the entries in each bucket that {@link finding} reads. */
+  constructor(
+    read: NodeSource,
+    write: NodeWriter,
+    onSearched: (characters: number) => void = () => undefined,
+  ) {
     this.#read = read;
     this.#write = write;
+    this.#onSearched = onSearched;
   }
 
   /**
@@ -75,54 +80,64 @@ export class DirectoryStore implements Directories {
    * once.
    */
   remembering(): DirectoryStore {
-    const cache = new BoundedMap<Digest, DirectoryNode>(cachedNodesMax, "all");
+    const cache = new Map<Digest, DirectoryNode>();
+    let bytes = 0;
     const read: NodeSource = (root) => {
-      const node = cache.get(root) ?? loadNode(root, this.#read);
+      const cached = cache.get(root);
+      if (cached !== undefined) return cached;
+      const node = loadNode(root, this.#read);
+      if (bytes > cachedBytesMax) {
+        cache.clear();
+        bytes = 0;
+      }
+      bytes += node.kind === "inner" ? innerBytes : sumOf(node.entries, entryBytes);
       cache.set(root, node);
       return node;
     };
-    return new DirectoryStore(read, this.#write);
+    return new DirectoryStore(read, this.#write, this.#onSearched);
   }
 
   get(root: Digest | undefined, name: string): Entry | undefined {
     return findEntry(this.#read, root, name);
   }
 
-  /** Returns the existing entries with these names. One traversal finds them all and reads each node once. */
-  *getMany(root: Digest | undefined, names: Iterable<string>): Steps<ReadonlyMap<string, Entry>> {
-    const found = new Map<string, Entry>();
-    if (root === undefined) return found;
+  /** Passes the existing entries with these names to `onFound`. One traversal finds them all and reads each node once. */
+  *finding(
+    root: Digest | undefined,
+    names: Iterable<string>,
+    onFound: (found: NamedEntry) => void,
+  ): Steps<void> {
+    if (root === undefined) return;
     const wanted: HashedName[] = [];
     for (const name of names) {
       wanted.push({ name, hash: sha256Text(name) });
       if (wanted.length % namesPerStep === 0) yield namesPerStep;
     }
-    if (wanted.length > 0) yield* this.#find(root, { wanted, depth: 0 }, found);
-    assert(found.size <= wanted.length, "only wanted names are found");
-    return found;
+    if (wanted.length > 0) yield* this.#find(root, { wanted, depth: 0 }, onFound);
   }
 
   *#find(
     root: Digest,
     { wanted, depth }: { readonly wanted: readonly HashedName[]; readonly depth: number },
-    found: Map<string, Entry>,
+    onFound: (found: NamedEntry) => void,
   ): Steps<void> {
     assert(wanted.length > 0, "a node is read for some name");
     const node = loadNode(root, this.#read);
     yield nodeWork;
     if (node.kind === "bucket") {
       const names = new Set(wanted.map(({ name }) => name));
-      for (const { name, entry } of node.entries) if (names.has(name)) found.set(name, entry);
+      this.#onSearched(sumOf(node.entries, textLength));
+      for (const named of node.entries) if (names.has(named.name)) onFound(named);
       return;
     }
     for (const [slot, group] of groupByNibble(wanted, depth)) {
       const child = node.children[slot];
       if (child !== null && child !== undefined)
-        yield* this.#find(child.root, { wanted: group, depth: depth + 1 }, found);
+        yield* this.#find(child.root, { wanted: group, depth: depth + 1 }, onFound);
     }
   }
 
-  /** All entries of a directory, in name order. */
+  /** All entries of a directory, in name order. Hosts use {@link visiting} wherever a publisher chooses their number. */
   list(root: Digest | undefined): NamedEntry[] {
     return runToEnd(this.listing(root));
   }
@@ -130,17 +145,17 @@ export class DirectoryStore implements Directories {
   /** {@link list} in steps. */
   *listing(root: Digest | undefined): Steps<NamedEntry[]> {
     const entries: NamedEntry[] = [];
-    if (root !== undefined) yield* this.#collecting(root, entries);
+    yield* this.visiting(root, (named) => void entries.push(named));
     return entries.sort((a, b) => compareText(a.name, b.name));
   }
 
-  *#collecting(root: Digest, into: NamedEntry[]): Steps<void> {
+  /** Passes all entries of a directory to `visit`, in no particular order. It holds only the nodes along one path. */
+  *visiting(root: Digest | undefined, visit: (named: NamedEntry) => void): Steps<void> {
+    if (root === undefined) return;
     const node = loadNode(root, this.#read);
     yield nodeWork;
-    if (node.kind === "bucket") into.push(...node.entries);
-    else
-      for (const child of node.children)
-        if (child !== null) yield* this.#collecting(child.root, into);
+    if (node.kind === "bucket") for (const named of node.entries) visit(named);
+    else for (const child of node.children) yield* this.visiting(child?.root, visit);
   }
 
   /**
@@ -291,7 +306,7 @@ export class DirectoryStore implements Directories {
     if (count <= bucketEntriesMax) {
       const entries: NamedEntry[] = [];
       for (const child of children)
-        if (child !== null) runToEnd(this.#collecting(child.root, entries));
+        runToEnd(this.visiting(child?.root, (named) => void entries.push(named)));
       assert(entries.length === count, "a node counts the entries below it");
       return this.#bucket(entries);
     }
@@ -308,6 +323,10 @@ export class DirectoryStore implements Directories {
     this.#write(root, bytes);
     return root;
   }
+}
+
+function sumOf(entries: readonly NamedEntry[], sizeOf: (named: NamedEntry) => number): number {
+  return entries.reduce((sum, named) => sum + sizeOf(named), 0);
 }
 
 function childrenOf(node: DirectoryNode, depth: number): readonly Side[] {

@@ -43,6 +43,16 @@ export interface NamedEntry {
   readonly entry: Entry;
 }
 
+/** The characters of an entry's name and link target. They make one entry a hundred times as large as another. */
+export function textLength({ name, entry }: NamedEntry): number {
+  return name.length + (entry.kind === "link" ? entry.target.length : 0);
+}
+
+/** The memory that a decoded entry takes at most, bytes. */
+export function entryBytes(named: NamedEntry): number {
+  return 256 + 2 * textLength(named);
+}
+
 export function leafValue(leaf: Leaf): Value {
   if (leaf.kind === "link") return [1, leaf.target];
   const { digest: content, size, executable, chunks } = leaf;

@@ -2,6 +2,7 @@ import {
   assert,
   compareText,
   type Digest,
+  defined,
   limits,
   runToEnd,
   type Steps,
@@ -175,7 +176,13 @@ function* flattening(walk: Walk<Child | undefined>): Steps<Child | undefined> {
 interface Group {
   direct: Change | undefined;
   readonly nested: Change[];
+  /** The directory at that name so far, or "leaf". A link is not kept, since its target can be far longer than a change. */
+  old?: DirectoryEntry | "leaf";
+  /** Whether the leaf at that name is what `direct` expects. */
+  isMet?: boolean;
 }
+
+type DirectoryEntry = Extract<Entry, { kind: "directory" }>;
 
 /** Groups changes by the name that begins at `offset` in their paths, in the order of first appearance. */
 function* groupingByName(
@@ -214,27 +221,29 @@ class ChangeApplier {
     changes.length = 0;
     const edits = new Map<string, Entry | undefined>();
     yield groups.size;
-    const existing = yield* this.#store.getMany(root, groups.keys());
+    yield* this.#store.finding(root, groups.keys(), ({ name, entry }) => {
+      const group = defined(groups.get(name), "only wanted names are found");
+      group.old = entry.kind === "directory" ? entry : "leaf";
+      if (group.direct !== undefined) group.isMet = meetsExpectation(leafOf(entry), group.direct);
+    });
     for (const [name, group] of groups) {
-      const old = existing.get(name);
-      const updated = yield* this.#entry(old, group, offset + name.length + 1);
-      if (old !== undefined || updated !== undefined) edits.set(name, updated);
+      if (group.old === "leaf" && group.direct === undefined) {
+        this.#refuseBelowLeaf(group.nested);
+        continue;
+      }
+      const updated = yield* this.#entry(group, offset + name.length + 1);
+      if (group.old !== undefined || updated !== undefined) edits.set(name, updated);
     }
     return yield* this.#store.editing(root, edits);
   }
 
   /** The entry of a name after the change of that exact path (`direct`) and the changes below it (`nested`). */
-  *#entry(
-    old: Entry | undefined,
-    { direct, nested }: Group,
-    offset: number,
-  ): Walk<Entry | undefined> {
+  *#entry(group: Group, offset: number): Walk<Entry | undefined> {
+    const { direct, nested, old } = group;
     assert(direct !== undefined || nested.length > 0, "a name is visited for some change");
-    const isMet = direct === undefined || meetsExpectation(leafOf(old), direct);
+    const isMet = direct === undefined || (group.isMet ?? meetsExpectation(undefined, direct));
     if (!isMet) this.conflicts.push(direct.path);
-    if (old !== undefined && old.kind !== "directory" && direct === undefined)
-      return this.#keepLeaf(old, nested);
-    const below = yield* this.#directoryAfter(old, nested, offset);
+    const below = yield* this.#directoryAfter(old === "leaf" ? undefined : old, nested, offset);
     if (below === undefined) return direct?.leaf;
     if (direct?.leaf !== undefined && isMet) this.conflicts.push(direct.path);
     return below;
@@ -242,21 +251,19 @@ class ChangeApplier {
 
   /** The directory after the changes below it; `undefined` if nothing is below it. */
   *#directoryAfter(
-    old: Entry | undefined,
+    old: DirectoryEntry | undefined,
     nested: Change[],
     offset: number,
   ): Walk<Entry | undefined> {
-    if (nested.length === 0) return old?.kind === "directory" ? old : undefined;
-    const root = old?.kind === "directory" ? old.root : undefined;
-    const below: Subdirectory = { walk: this.directory(root, nested, offset) };
+    if (nested.length === 0) return old;
+    const below: Subdirectory = { walk: this.directory(old?.root, nested, offset) };
     yield below;
     return below.result && { kind: "directory", ...below.result };
   }
 
-  /** Keeps a file or link. A change that puts something below it conflicts; a deletion there has nothing to do. */
-  #keepLeaf(old: Leaf, nested: readonly Change[]): Entry {
+  /** A change that puts something below a file or link conflicts. A deletion there has nothing to do. */
+  #refuseBelowLeaf(nested: readonly Change[]): void {
     for (const change of nested) if (change.leaf !== undefined) this.conflicts.push(change.path);
-    return old;
   }
 }
 

@@ -185,13 +185,16 @@ async function rewritePackument(
   const packument = parseLeniently(text);
   const { versions } = packument;
   if (typeof versions !== "object" || versions === null) return undefined;
-  const local = await runInSlices(directories.getMany(tarballs, tarballsIn(packument)));
+  const local = new Set<string>();
+  await runInSlices(
+    directories.finding(tarballs, tarballsIn(packument), ({ name, entry }) => {
+      if (entry.kind === "file") local.add(name);
+    }),
+  );
   const omitted = new Set(withdrawn);
   pointTarballs(packument, (name) => {
     if (omitted.has(name)) return "omit";
-    return local.get(name)?.kind === "file"
-      ? `${placeholder}-/${encodeURIComponent(name)}`
-      : undefined;
+    return local.has(name) ? `${placeholder}-/${encodeURIComponent(name)}` : undefined;
   });
   return JSON.stringify(packument);
 }

@@ -32,21 +32,25 @@ export async function findWithdrawn(
   if (directory?.kind !== "directory" || directory.count > filesMax || newest === undefined)
     return [];
   await waitForFairShare(context.request);
-  const files = await runInSlices(host.archive.directories.listing(directory.root));
   const isWithheld = (name: string, entry: Entry): boolean =>
     entry.kind === "file" &&
     (host.takedowns?.localReason(entry.digest) !== undefined ||
       host.takedowns
         ?.followed(entry.digest)
         .some((one) => noticeCovers(one, { tree, path: [...place, name].join("/") })) === true);
-  const withheld = files.flatMap(({ name, entry }) => (isWithheld(name, entry) ? name : []));
+  const [withheld, all]: [string[], string[]] = [[], []];
+  await runInSlices(
+    host.archive.directories.visiting(directory.root, ({ name, entry }) => {
+      if (isWithheld(name, entry)) withheld.push(name);
+      if (!name.endsWith(".metadata")) all.push(name);
+    }),
+  );
   if (!host.archive.entry(record, tree, [...root, markerDirectory, isPython ? "python" : "npm"]))
     return withheld;
   const [was, is] = [record, newest].map((state) =>
     host.archive.entry(state, tree, [...parent, "index.json"]),
   );
   if (was?.kind !== "file" || (is?.kind === "file" && is.digest === was.digest)) return withheld;
-  const all = files.map(({ name }) => name).filter((name) => !name.endsWith(".metadata"));
   if (is?.kind !== "file" || is.size > indexBytesMax) return all;
   return [...withheld, ...(await findUnlisted(context, is, { root: directory.root, all }))];
 }

@@ -164,7 +164,7 @@ async function replayEpoch(
     executor.written();
     const needed = effects.find((effect) => effect.type === "changes-needed");
     const list = needed?.changes.digest;
-    if (list !== undefined) lists.set(list, await readChangeList(blobs, list));
+    if (list !== undefined) lists.set(list, await readChangeList(blobs, list, executor.state));
     await state.drained();
     const isPaused = effects.some(({ type }) => type === "execution-paused");
     if (list !== undefined || isPaused) await perform(executor.run());
