@@ -106,6 +106,8 @@ class ConformanceHost {
 export class ConformanceWriter extends ConformanceHost {
   readonly author: Author;
   #host: WriterHost | undefined;
+  /** The time that each slice of a long execution takes, milliseconds. */
+  sliceMs = 0;
   #loop: HostLoop | undefined;
   #sync: SimSync | undefined;
 
@@ -231,7 +233,8 @@ export class ConformanceWriter extends ConformanceHost {
       case "certificate":
         return this.store?.batches.addCertificate(effect.certificate);
       case "execution-paused":
-        return this.push({ type: "changes-stored" });
+        if (this.sliceMs === 0) return this.push({ type: "changes-stored" });
+        return void this.clock.after(this.sliceMs, () => this.push({ type: "changes-stored" }));
       case "evidence":
         return void this.net.accused.push(effect.verdict.detail);
       default:

@@ -48,7 +48,7 @@ export type ConsensusInput =
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
-  /** With `isBacklogged`, several batches wait for this host's execution, so its own submissions should wait too. */
+  /** With `isBacklogged`, earlier submissions of this host wait for execution, so further ones should not be ordered yet. */
   | { readonly type: "throttle"; readonly pace: Pace; readonly isBacklogged?: boolean }
   /** This host joined a group that splits off. It never signs anything for the current group again. */
   | { readonly type: "leave" }

@@ -199,7 +199,7 @@ export class Dissemination {
   }
 
   #wantedFor({ header, sources }: Needed): readonly Wanted[] {
-    const { config, peers, pacing, onItsWayMs } = this.#deps;
+    const { config, peers, pacing } = this.#deps;
     return this.table.missing(header).map(({ author, digest }) => {
       const number = this.table.nextNumber(author);
       const holders = this.#availability.holdersOf({ author, number, digest });
@@ -208,7 +208,7 @@ export class Dissemination {
       const linked = [...new Set([...sources, ...relays])].filter((one) => peers.get(one));
       // Peers report a large request at once, and its copy for this host may be on the way.
       const delayMs = holders.length > config.f ? pacing.leaderTimeoutMs / 2 : 0;
-      return { digest, isNamed: true, sources: linked, delayMs: delayMs + onItsWayMs(author) };
+      return { digest, isNamed: true, sources: linked, delayMs };
     });
   }
 

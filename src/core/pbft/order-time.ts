@@ -1,6 +1,9 @@
 /** How far a header's time may be ahead of the clocks, and how far behind them besides the round's timeout. */
 const toleranceMs = { ahead: 1000, behind: 5000 };
 
+/** How far a leader moves its time back. It is within the tolerance, in case the earlier clocks are the wrong ones. */
+const earlierMsMax = 3000;
+
 /** An interval of time, POSIX milliseconds. */
 export interface ClockRange {
   readonly low: number;
@@ -19,9 +22,14 @@ export function clockRange(wallMs: number, offsetsMs: readonly number[], f: numb
   return { low: wallMs + (sorted[f] ?? 0), high: wallMs + (sorted.at(-1 - f) ?? 0) };
 }
 
-/** The time of a new header: the leader's clock, moved into the range. It never goes back. */
+/**
+ * The time of a new header: the leader's clock, moved into the range. It never goes back. A faulty writer can make the
+ * range end later here than on other hosts, but none ends before this one begins. So the time keeps close to that.
+ */
 export function proposedTime(wallMs: number, lastMs: number, { low, high }: ClockRange): number {
-  return Math.max(lastMs, Math.floor(Math.min(high, Math.max(low, wallMs))));
+  const ownMs = Math.min(high, Math.max(low, wallMs));
+  const earlierMs = Math.max(low + toleranceMs.ahead / 2, ownMs - earlierMsMax);
+  return Math.max(lastMs, Math.floor(Math.min(ownMs, earlierMs)));
 }
 
 /** Whether a writer that has the requests of a new header now can vouch for its time. */

@@ -264,6 +264,7 @@ export class PbftParticipant implements Consensus {
     const peer = this.#peers.onStatus(author, status, this.#outbox.wallMs);
     this.#requests.onStatus(peer, status);
     if (status.echo !== null) this.#onEcho(author, status.echo);
+    if (status.proposed?.author === this.#context.self) this.#onEcho(author, status.proposed);
     const accepted = this.#voter.state.prepare?.proposal.vote;
     if (status.proposed !== null && accepted) this.#compare(author, status.proposed, accepted);
     this.#outbox.emit({

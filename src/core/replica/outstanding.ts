@@ -51,6 +51,14 @@ export class OutstandingSubmissions {
     this.#queued.delete(index);
   }
 
+  /**
+   * Whether two batches with submissions wait for execution. The budget of a commit bounds one batch, and ordering one
+   * takes milliseconds, so further submissions should wait and share a batch. Other writers' batches never count.
+   */
+  get isBacklogged(): boolean {
+    return this.#queued.size >= 2;
+  }
+
   get unordered(): readonly Submission[] {
     const queued = new Set([...this.#queued.values()].flat());
     return [...this.#open].flatMap(([ownTicket, one]) => (queued.has(ownTicket) ? [] : one));

@@ -3,7 +3,6 @@ import type { Network } from "../committee/index.ts";
 import type { AcceptedBatch, Pace, Protocol } from "../consensus/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
 import type { MirrorState, MirrorView } from "../mirror/index.ts";
-import type { ExecutionProgress } from "./backlog-detector.ts";
 import { type CosignEffect, Cosigning, type SizedCosignature } from "./cosigning.ts";
 import { DivergenceDetector } from "./divergence.ts";
 import type { HostRecord, WriterEffect } from "./effects.ts";
@@ -58,11 +57,6 @@ export class Replica {
 
   get backlog(): number {
     return this.#executor.backlog;
-  }
-
-  get progress(): ExecutionProgress {
-    const { backlog, isBusy, state } = this.#executor;
-    return { backlog, isBusy, executed: state.commit.index };
   }
 
   /** How fast ordering may go, so that a quorum's execution keeps up. */

@@ -22,7 +22,6 @@ import {
 } from "../consensus/index.ts";
 import { encodeHeld, type MirrorState, messageKinds } from "../mirror/index.ts";
 import { Accountability, type AccountabilityEffect, type HostReport } from "./accountability.ts";
-import { BacklogDetector } from "./backlog-detector.ts";
 import type { HostInput, HostRecord, HostStep, WriterEffect, WriterVitals } from "./effects.ts";
 import {
   decodeHostMessage,
@@ -54,7 +53,6 @@ export class WriterHost {
   /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
-  readonly #backlog = new BacklogDetector();
   #throttle: { readonly pace: Pace; readonly isBacklogged: boolean } = {
     pace: "full",
     isBacklogged: false,
@@ -449,9 +447,8 @@ export class WriterHost {
   }
 
   #updateThrottle(nowMs: number): void {
-    const { pace, progress } = this.#replica;
-    const isBacklogged = this.#backlog.poll(progress, this.#time.read(nowMs));
-    this.#wakeAt(this.#backlog.wakeAtMs);
+    const { pace } = this.#replica;
+    const { isBacklogged } = this.#outstanding;
     if (pace === this.#throttle.pace && isBacklogged === this.#throttle.isBacklogged) return;
     this.#throttle = { pace, isBacklogged };
     this.#stepConsensus({ type: "throttle", ...this.#throttle }, nowMs);

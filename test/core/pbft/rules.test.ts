@@ -278,3 +278,19 @@ test("a backlogged writer keeps voting, and sends its submissions afterwards as 
     [3],
   );
 });
+
+test("a leader whose clock is 3 s fast proposes a time that others accept, whatever one clock says", () => {
+  const writer = new Subject(0);
+  writer.status(1, { clockMs: startMs + 60_000 });
+  for (const peer of [2, 3]) writer.status(peer, { clockMs: startMs - 3000 });
+  writer.request(2);
+  const proposal = writer.sent.find((message) => message.type === "proposal");
+  assert.equal(proposal?.header.tsMs, startMs - 2500);
+});
+
+test("a writer recovers if a peer has accepted a proposal of its own that it does not know", () => {
+  const writer = new Subject(0);
+  const header = nextHeader(genesis, { round: 0, tsMs: startMs, parts: [] }, config);
+  writer.status(1, { proposed: ballot(0, "prepare", header) });
+  assert.equal(writer.consensus.vitals.isSigning, false);
+});
