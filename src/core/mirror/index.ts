@@ -272,6 +272,7 @@ export {
   sealedTreeName,
   stagingTreeName,
 } from "./tree/path.ts";
+export { PathCursor } from "./tree/path-cursor.ts";
 export { PathHistory } from "./tree/path-history.ts";
 export {
   applyChanges,

@@ -91,6 +91,15 @@ test("two fetches of the same files do not blame their source", async (t) => {
   assert.deepEqual(warnings, []);
 });
 
+test("of a burst of fetches, only 64 MiB are requested before the files are stored", async (t) => {
+  const requests: string[] = [];
+  const source = await serve(t, files, { behaviour: "current", requests });
+  const { fetcher } = await openFetcher(t, () => [source]);
+  const fetches = Array.from({ length: 200 }, () => fetcher.fetchAvailable(sizes));
+  await Promise.all(fetches);
+  assert.ok(requests.length < 70, `${requests.length} requests`);
+});
+
 test("wrong bytes in a bulk response are not stored, and another source is used", async (t) => {
   const requests: string[] = [];
   const liar = await serve(t, files, { behaviour: "lying", requests });

@@ -5,7 +5,9 @@ import { setImmediate } from "node:timers/promises";
 import { SignedUpdates } from "../../../src/app/host/signing/signed-updates.ts";
 import { CancelledError } from "../../../src/app/shared/signatures/signing.ts";
 import { Author } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
+  type Change,
   EncodedChanges,
   encodeChanges,
   signUpdate,
@@ -62,18 +64,21 @@ test("an update is not signed while it lacks a vote, an approval or a grant", as
 });
 
 /** A writer with two large updates of `files/f` that wait for signatures. The publisher has the grant `pattern`. */
-function twoLargeUpdates(pattern: string) {
+function twoLargeUpdates(pattern: string, { isText = false } = {}) {
   const world = new ThresholdWorld(4);
   const publicKey = world.createKey("k");
-  const trees = [writeRule({ form: "minisign", tree: "files", path: ["*"] })];
+  const trees = [writeRule({ form: isText ? "note" : "minisign", tree: "files", path: ["*"] })];
   world.change({ kind: "grant", publishers: [publicKey], needs: 1, name: "k", trees });
   const publishers = [world.publisher.publicKey];
   world.change({ kind: "grant", publishers, needs: 1, name: "p", trees: [pattern] });
-  const changes = [{ path: "f", leaf: undefined, expect: "anything" }] as const;
+  const leaf = { kind: "file", digest: sha256(Buffer.of()), size: 4e6, executable: false } as const;
+  const changes: readonly Change[] = isText
+    ? [..."abcdefghijklmno"].map((path) => ({ path, leaf, expect: "anything" }))
+    : [{ path: "f", leaf: undefined, expect: "anything" }];
   const pending = [0, 1].map(() => {
     const { record } = world.update("files", changes);
     const large = { ...record, changes: { ...record.changes, bytes: 9_000_000 } };
-    const { id, wire } = signUpdate(large, world.publisher.signer);
+    const { id, wire } = signUpdate(isText ? record : large, world.publisher.signer);
     const votes = { heldBy: new Set([0, 1, 2]), approvedBy: new Set() };
     return {
       id,
@@ -87,13 +92,14 @@ function twoLargeUpdates(pattern: string) {
   const list = new EncodedChanges(encodeChanges({ tree: "files", baseHeight: 0, changes }));
   const signed: string[] = [];
   const read = mock.fn(() => list);
+  const readFile = mock.fn(() => new Promise(() => undefined));
   let onPoll = (): void => undefined;
   const updates = new SignedUpdates(
     {
       network: world.network,
       nodeKey: world.writers[0]?.node,
       role: { state },
-      store: {},
+      store: { blobs: { read: readFile } },
       archive: {},
       fetcher: { lists: { read } },
       log: { warn: assert.fail },
@@ -111,7 +117,7 @@ function twoLargeUpdates(pattern: string) {
       onPoll = resolve;
       updates.poll();
     });
-  return { updates, attempt, read, signed, ids: pending.map(({ id }) => id) };
+  return { updates, attempt, read, readFile, signed, ids: pending.map(({ id }) => id) };
 }
 
 test("a large update whose signatures do not publish it lets the next one go first", async () => {
@@ -127,4 +133,13 @@ test("an update is read once, and not signed, while its publisher may write only
     await setImmediate();
   }
   assert.deepEqual([signed, read.mock.callCount()], [[], ids.length]);
+});
+
+test("short lists whose files fill the memory are signed one after the other", async () => {
+  const { updates, read, readFile } = twoLargeUpdates("files", { isText: true });
+  for (let i = 0; i < 20; i++) {
+    updates.poll();
+    await setImmediate();
+  }
+  assert.deepEqual([read.mock.callCount(), readFile.mock.callCount()], [2, 1]);
 });

@@ -1,7 +1,7 @@
 import { Readable } from "node:stream";
 import { type Digest, limits } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { forEachConcurrent } from "../../shared/async/index.ts";
+import { FairQueue, forEachConcurrent } from "../../shared/async/index.ts";
 import type { BulkItem, SsrfGuard } from "../../shared/http/index.ts";
 import { freeBuffer } from "../../shared/http/index.ts";
 import { downloadMany, type SourceRanking } from "../../shared/transfer/index.ts";
@@ -18,6 +18,11 @@ const requestBytesMax = limits.bulkBytesMax / 2;
 const storeBatchBytes = 4 * 1024 * 1024;
 /** Blobs with a file of their own that one request makes durable at a time. */
 const concurrentFiles = 4;
+/**
+ * What the requests of all updates to one source may buffer at once, on either side. Shorter requests than `free` never
+ * wait, so small updates pass a burst of large ones. Bytes.
+ */
+const bufferedBytes = { max: 16 * storeBatchBytes, free: 64 * 1024 };
 
 interface BulkFetch extends SourceTimeouts {
   readonly missing: Map<Digest, number>;
@@ -35,6 +40,7 @@ export class BulkContent {
   readonly #deps: BulkDeps;
   /** The first blob of a request → its bytes that have arrived but are not stored. Bound: the requests in progress. */
   readonly #buffered = new Map<Digest, { bytes: number }>();
+  readonly #queue = new FairQueue<string>(bufferedBytes.max);
 
   constructor(deps: BulkDeps) {
     this.#deps = deps;
@@ -51,7 +57,7 @@ export class BulkContent {
     const failures: unknown[] = [];
     try {
       await forEachConcurrent(groups, concurrentRequests, (group) =>
-        this.#fetchGroup(source, group, request).catch((error: unknown) => {
+        this.#fetchInTurn(source, group, request).catch((error: unknown) => {
           failures.push(error);
           throw error;
         }),
@@ -72,20 +78,41 @@ export class BulkContent {
     let group = new Set<Digest>();
     let bytes = 0;
     for (const digest of wanted) {
-      const size = missing.get(digest) ?? 0;
-      // A local copy may have supplied it since the round began.
-      if (this.#deps.blobs.size(digest) === size) {
-        missing.delete(digest);
-        continue;
-      }
+      if (this.#dropIfStored(digest, missing)) continue;
       group.add(digest);
-      bytes += size;
+      bytes += missing.get(digest) ?? 0;
       const isFull = bytes >= Math.min(meter.windowBytes, requestBytesMax);
       if (group.size < blobsPerRequest && !isFull) continue;
       yield group;
       [group, bytes] = [new Set(), 0];
     }
     if (group.size > 0) yield group;
+  }
+
+  /** Waits for room among the requests to a source. While another source may be faster, only for the idle timeout. */
+  async #fetchInTurn(
+    source: string,
+    group: ReadonlySet<Digest>,
+    request: BulkFetch,
+  ): Promise<void> {
+    const { missing, isStrict, timeoutMs, signal } = request;
+    const bytes = [...group].reduce((sum, digest) => sum + (missing.get(digest) ?? 0), 0);
+    if (bytes <= bufferedBytes.free) return this.#fetchGroup(source, group, request);
+    const wait = { signal, timeoutMs: isStrict === true ? timeoutMs : undefined };
+    const fetch = (): Promise<void> => {
+      const lacking = [...group].filter(
+        (digest) => missing.has(digest) && !this.#dropIfStored(digest, missing),
+      );
+      return this.#fetchGroup(source, new Set(lacking), request);
+    };
+    await this.#queue.run(source, Math.min(bytes, storeBatchBytes), fetch, wait);
+  }
+
+  /** A local copy or the fetch for another update may have supplied a blob since the round began. */
+  #dropIfStored(digest: Digest, missing: Map<Digest, number>): boolean {
+    const isStored = this.#deps.blobs.size(digest) === (missing.get(digest) ?? 0);
+    if (isStored) missing.delete(digest);
+    return isStored;
   }
 
   async #fetchGroup(

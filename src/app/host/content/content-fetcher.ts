@@ -16,16 +16,15 @@ import {
   type BlobNeed,
   bestEffort,
   type FetchHints,
-  findBases,
+  findingBases,
   ignoreWrongSize,
   type Need,
   needsByDigest,
-  noBases,
 } from "./fetch-options.ts";
 import { IncomingRelays } from "./incoming-relays.ts";
 import { missingBlobs } from "./missing-blobs.ts";
 import { offeredListBytesMax } from "./offers.ts";
-import { piecesOf } from "./pieces.ts";
+import { countParts, piecesOf } from "./pieces.ts";
 import { requireRoom } from "./room.ts";
 import type { FetcherDeps } from "./source-transfers.ts";
 
@@ -33,6 +32,9 @@ const always = (): boolean => true;
 
 /** Content up to this size is requested at once: asking the swarm for offers would cost more than it, bytes. */
 const unofferedBytesMax = 4096;
+
+/** Parts of large blobs that are fetched from the swarm at once, and that an update may have even beyond that. */
+const swarmParts = { max: 65_536, free: 128 };
 
 /** Interval at which a download checks for new copies, milliseconds. */
 const copyPollMs = 1000;
@@ -71,6 +73,7 @@ export class ContentFetcher {
   readonly #requiredLists = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   /** Bound: one for execution, and one for the next incomplete height. */
   readonly #waits = new Set<{ readonly digest: Digest; readonly sinceMs: number }>();
+  #swarmParts = 0;
   readonly lists: ChangeLists;
   readonly copies?: CopySource | undefined;
   readonly incoming: IncomingRelays;
@@ -141,6 +144,24 @@ export class ContentFetcher {
     await this.#fetcher.fetch(blobs(), { ...options, changes: ref.digest });
   }
 
+  /** Fetches the files of a list. Their sizes are only claims, so all fetches share a limit on the parts that they track. */
+  async #fetchFiles(
+    ref: ChangesRef,
+    changes: ChangeList,
+    options: BlobFetchOptions,
+  ): Promise<void> {
+    const parts = countParts(changes);
+    const isSwarmed = parts <= swarmParts.free || this.#swarmParts + parts <= swarmParts.max;
+    const charged = isSwarmed ? parts : 0;
+    this.#swarmParts += charged;
+    try {
+      const update = isSwarmed ? swarmUpdate(ref, changes) : undefined;
+      await this.#fetchAfterRelay(ref, () => blobsOf(changes), { ...options, update });
+    } finally {
+      this.#swarmParts -= charged;
+    }
+  }
+
   /**
    * Ensures that the change list of a published update and every needed blob that it names are stored. Returns false if
    * the fetcher was stopped first.
@@ -168,7 +189,7 @@ export class ContentFetcher {
   async #takeCopies(ref: ChangesRef, { before, need }: FetchHints): Promise<void> {
     const changes = await runInSlices((await this.changes(ref)).read());
     if (!changes.ok) return;
-    const found = before === undefined ? noBases : findBases(changes.value, before);
+    const found = await runInSlices(findingBases(changes.value, before));
     const bases = new Map([...found].filter(([, base]) => this.#blobs.has(base)));
     await this.copies?.supply(
       filesOf(changes.value, bases),
@@ -220,14 +241,14 @@ export class ContentFetcher {
     const changes = await runInSlices(list.read());
     // A malformed list names no blobs. Execution rejects it on every host alike.
     if (changes.ok && !(await this.hasAll(changes.value))) {
-      const bases = before === undefined ? noBases : findBases(changes.value, before);
+      const bases = await runInSlices(findingBases(changes.value, before));
       const isNeeded =
         need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
-      const options = { hint, bases, isNeeded, isWanted, update: swarmUpdate(ref, changes.value) };
+      const options = { hint, bases, isNeeded, isWanted };
       const isExempt = (digest: Digest): boolean =>
         bases.has(digest) || isNeeded?.(digest, "required") === false;
-      await requireRoom(this.#blobs, blobsOf(changes.value), () => isExempt);
-      await this.#fetchAfterRelay(ref, () => blobsOf(changes.value), options);
+      await requireRoom(this.#blobs, blobsOf(changes.value), async () => isExempt);
+      await this.#fetchFiles(ref, changes.value, options);
       if (!isWanted()) return undefined;
     }
     return list;
@@ -258,7 +279,7 @@ export class ContentFetcher {
     const list = await this.lists.read(ref.digest);
     const changes = await runInSlices(list.read());
     if (!changes.ok) return list;
-    const bases = before === undefined ? noBases : findBases(changes.value, before);
+    const bases = await runInSlices(findingBases(changes.value, before));
     const lacksCopy: Need = (file, level) =>
       (need?.(file, level) ?? true) && this.copies?.maySupply(file) !== true;
     const actualNeed = await runInSlices(needsByDigest(changes.value, lacksCopy));
@@ -267,9 +288,8 @@ export class ContentFetcher {
       const lacksBase = base !== undefined && !this.#blobs.has(base);
       return level === "best-effort" && !lacksBase && actualNeed(digest, level);
     };
-    const update = swarmUpdate(ref, changes.value);
-    const options = { bases, isNeeded, isWanted, update, isOptional: true, isSwarmOnly };
-    await this.#fetchAfterRelay(ref, () => blobsOf(changes.value), options);
+    const options = { bases, isNeeded, isWanted, isOptional: true, isSwarmOnly };
+    await this.#fetchFiles(ref, changes.value, options);
     return list;
   }
 

@@ -1,7 +1,7 @@
 import { type Digest, limits, type Steps } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { renamedBases } from "../../shared/delta/index.ts";
+import { findingRenamedBases } from "../../shared/delta/index.ts";
 import {
   defaultTimeoutMs,
   type MinimumRate,
@@ -130,10 +130,15 @@ export function* needsByDigest(changes: ChangeList, need: Need): Steps<BlobNeed>
 }
 
 /** Returns the earlier version of each large file of an update: most of its bytes may be the same. */
-export function findBases(changes: ChangeList, before: PreviousDigest): Bases {
-  const bases = renamedBases(changes.changes, (path) => before(changes.tree, path));
+export function* findingBases(
+  changes: ChangeList,
+  before: PreviousDigest | undefined,
+): Steps<Bases> {
+  if (before === undefined) return noBases;
+  const bases = yield* findingRenamedBases(changes.changes, (path) => before(changes.tree, path));
   for (const { path, leaf } of changes.changes) {
     if (leaf?.kind !== "file" || leaf.size <= limits.packedBlobBytesMax) continue;
+    yield 1;
     const previous = before(changes.tree, path);
     if (previous !== undefined && previous !== leaf.digest) bases.set(leaf.digest, previous);
   }

@@ -14,7 +14,7 @@ export { Completion } from "./completion.ts";
 export { ContentFetcher } from "./content-fetcher.ts";
 export type { CopySource, SizedFile } from "./copy-source.ts";
 export {
-  findBases,
+  findingBases,
   ignoreWrongSize,
   type Need,
   type PreviousDigest,

@@ -36,6 +36,14 @@ export interface ChunkedBlob {
   readonly chunks: Digest;
 }
 
+/** Returns at least the number of parts among the pieces of an update, without making them. */
+export function countParts({ changes }: ChangeList): number {
+  let parts = 0;
+  for (const { leaf } of changes)
+    if (leaf?.kind === "file" && leaf.size > partBytes) parts += Math.ceil(leaf.size / partBytes);
+  return Math.min(parts, piecesMax);
+}
+
 /** Returns the pieces of an update, in the same order on every host. */
 export function piecesOf({ changes }: ChangeList): readonly Piece[] {
   const blobs = new Map<Digest, { readonly size: number; readonly chunks: Digest | undefined }>();

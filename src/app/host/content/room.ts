@@ -11,14 +11,14 @@ type Sizes = ReadonlyMap<Digest, number>;
 export async function requireRoom(
   blobs: Pick<BlobStore, "has" | "space" | "cold">,
   sizes: Sizes,
-  isExempt: () => (digest: Digest) => boolean,
+  isExempt: () => Promise<(digest: Digest) => boolean>,
 ): Promise<void> {
   // Content moves on to the bucket while more arrives.
   if (blobs.cold?.target === "s3") return;
   let total = 0;
   for (const size of sizes.values()) total += size;
   if (total <= blobs.space.availableBytes) return;
-  const exempt = isExempt();
+  const exempt = await isExempt();
   const needed = sumOf(sizes, (digest) => !blobs.has(digest) && !exempt(digest));
   await blobs.space.check(await runInSlices(needed));
 }

@@ -1,7 +1,7 @@
 import { type Digest, limits } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { BlobError } from "../../../io/ports/index.ts";
-import { forEachConcurrent } from "../../shared/async/index.ts";
+import { BusyError, forEachConcurrent } from "../../shared/async/index.ts";
 import type { Bandwidth } from "../../shared/http/index.ts";
 import { ServerError } from "../../shared/http/index.ts";
 import { hostPolicy, outcomeOf, SourceRanking } from "../../shared/transfer/index.ts";
@@ -212,6 +212,8 @@ export class SourceTransfers {
   /** Records a source's failure. Rethrows errors that are not the source's fault. */
   #onFailure(source: string, error: unknown, missing: number): undefined {
     if (isLocalFault(error)) throw error;
+    // This host's own requests have taken all turns.
+    if (error instanceof BusyError) return;
     if (!(error instanceof ServerError)) this.ranking.record(source, outcomeOf(error));
     if (error instanceof BlobError)
       this.#log.warn({ source, reason: error.message }, "content: a source sent corrupt data");

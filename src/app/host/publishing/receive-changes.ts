@@ -22,7 +22,7 @@ import { BusyError, runInSlices } from "../../shared/async/index.ts";
 import { hasLocalCode, readAll } from "../../shared/http/index.ts";
 import {
   type ChangeLists,
-  findBases,
+  findingBases,
   type PreviousDigest,
   requireRoom,
   type TakedownFilter,
@@ -103,8 +103,8 @@ export async function contentRefusal(
   if (tooMany !== undefined) return tooMany;
   const takenDown = await takedownRefusal(list, takedowns);
   if (takenDown !== undefined) return takenDown;
-  const mayBeDelta = (): ((digest: Digest) => boolean) => {
-    const bases = findBases(list, currentFiles());
+  const mayBeDelta = async (): Promise<(digest: Digest) => boolean> => {
+    const bases = await runInSlices(findingBases(list, currentFiles()));
     return (digest) => bases.has(digest);
   };
   const fits = await catchUploadErrors(async () =>

@@ -3,6 +3,7 @@ import {
   isStagingTreeName,
   lookup,
   MissingNodeError,
+  PathCursor,
   releasedTreeName,
   stateKeys,
 } from "../../../core/mirror/index.ts";
@@ -26,13 +27,14 @@ import { heightsNewestFirst } from "./retention.ts";
 
 /** Finds the file at a path in the trees under `trees`. The result is a hint: an unreadable node counts as no file. */
 function fileLookup({ directories }: Pick<Archive, "directories">, trees?: Digest): PreviousDigest {
+  const cursor = new PathCursor(directories);
   return (tree, path) => {
     try {
       // Before its first part and after its switch, the files of a staging tree are in its target.
       const isInTarget =
         isStagingTreeName(tree) && lookup(directories, trees, [tree]) === undefined;
       const name = isInTarget ? releasedTreeName(tree) : tree;
-      const entry = lookup(directories, trees, [name, ...path.split("/")]);
+      const entry = cursor.lookup(trees, [name, ...path.split("/")]);
       return entry?.kind === "file" ? entry.digest : undefined;
     } catch (error) {
       if (error instanceof MissingNodeError) return undefined;

@@ -4,9 +4,9 @@ import {
   fingerprint,
   isInForce,
   type Leaf,
-  lookup,
   noticeCovers,
   noticesAbout,
+  PathCursor,
   PathHistory,
 } from "../../../core/mirror/index.ts";
 import type { SignerDeps } from "./signer-deps.ts";
@@ -23,17 +23,18 @@ export class LiveTree {
    * one update.
    */
   readonly #watched = new Map<string, ReturnType<typeof fingerprint> | undefined>();
+  readonly #cursor: PathCursor;
   #isUnchanged = true;
   #trees: Digest | undefined;
 
   constructor(deps: Pick<SignerDeps, "archive" | "role" | "store">, name: string) {
     this.#deps = deps;
     this.#name = name;
+    this.#cursor = new PathCursor(deps.archive.directories);
   }
 
   #entryAt(path: string): Entry | undefined {
-    const { archive, role } = this.#deps;
-    return lookup(archive.directories, role.state.trees, [this.#name, ...path.split("/")]);
+    return this.#cursor.lookup(this.#deps.role.state.trees, [this.#name, ...path.split("/")]);
   }
 
   leafAt(path: string): Leaf | undefined {

@@ -13,13 +13,14 @@ import {
   writeRule,
 } from "../../../core/mirror/index.ts";
 import type { UnsignedReport } from "../../shared/api/index.ts";
-import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
+import { FairQueue, runInSlices } from "../../shared/async/index.ts";
 import {
   CancelledError,
   type ContentHashes,
   isUnsignable,
   type Signing,
   signFiles,
+  signingWeight,
 } from "../../shared/signatures/index.ts";
 import { DueGroups } from "./due-groups.ts";
 import { LiveTree } from "./live-tree.ts";
@@ -209,10 +210,12 @@ export class Renewals {
       // A group that was signed and is due again has changed meanwhile.
       if (first <= lastSignedGroup) pass++;
       lastSignedGroup = lastGroup;
-      const limiter = new Limiter(updatesAtOnce, Number.POSITIVE_INFINITY);
-      const signing = names.map((name) =>
-        limiter.run(() => this.#sign(tree, groups.get(name) ?? [], attempt)),
-      );
+      const queue = new FairQueue<string>(updatesAtOnce);
+      const signing = names.map((name) => {
+        const files = groups.get(name) ?? [];
+        const weight = Math.floor(files.reduce((sum, file) => sum + signingWeight(file), 1));
+        return queue.run(tree, weight, () => this.#sign(tree, files, attempt));
+      });
       await Promise.all(signing);
     }
     if (!attempt.isObsolete())

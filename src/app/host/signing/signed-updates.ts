@@ -29,6 +29,7 @@ import {
   isUnsignable,
   type Signing,
   signFiles,
+  signingWeight,
 } from "../../shared/signatures/index.ts";
 import { LiveTree } from "./live-tree.ts";
 import type { SignerDeps } from "./signer-deps.ts";
@@ -37,7 +38,7 @@ import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.
 
 /**
  * An update keeps its change list and signatures in memory, so its weight grows by one for every so many bytes of its
- * list.
+ * list, and by the {@link signingWeight} of its files.
  */
 const listBytesPerWeight = 1_048_576;
 /** Updates that may use CPU and disk concurrently: in all, and per publisher. */
@@ -135,10 +136,19 @@ export class SignedUpdates {
   #infoFor({ id, wire, publisher }: PendingUpdate): SchedulingInfo {
     const known = this.#schedulingInfo.get(id);
     if (known !== undefined) return known;
-    const size = 1 + Math.floor((updateOf(wire)?.changes.bytes ?? 0) / listBytesPerWeight);
-    const info = { publisher, size, failures: 0 };
+    const info = { publisher, size: listWeight(wire), failures: 0 };
     this.#schedulingInfo.set(id, info);
     return info;
+  }
+
+  /** Notes the weight of an update, which is known only from its list. Returns whether it is still its turn. */
+  #isScheduledWith(update: PendingUpdate, size: number): boolean {
+    const known = this.#infoFor(update);
+    if (known.size !== size) {
+      this.#schedulingInfo.set(update.id, { ...known, size });
+      this.poll();
+    }
+    return this.#scheduled.has(update.id);
   }
 
   #countFailure(update: PendingUpdate): void {
@@ -203,7 +213,7 @@ export class SignedUpdates {
     );
   }
 
-  /** Returns false if no key of this host has a rule for the update, or its publisher may not write it. */
+  /** Returns false if no key of this host has a rule for the update, its publisher may not write it, or it must wait. */
   async #signUpdate(update: PendingUpdate): Promise<boolean> {
     const { id, wire, acceptedMs, publisher } = update;
     const { role, store, fetcher } = this.#deps;
@@ -228,6 +238,8 @@ export class SignedUpdates {
     const rules = await runInSlices(rulesForChanges(treeRules, changes));
     const [first] = rules;
     if (first === undefined) return false;
+    const size = listWeight(wire) + Math.floor(await runInSlices(weighingFiles(changes, rules)));
+    if (!this.#isScheduledWith(update, size)) return false;
     const liveTree = new LiveTree(this.#deps, tree);
     const releases = await runInSlices(releasesIn(changes, rules));
     const lastSignedMs = new Map(
@@ -293,6 +305,19 @@ export class SignedUpdates {
     });
     return true;
   }
+}
+
+const listWeight = (wire: Uint8Array): number =>
+  1 + Math.floor((updateOf(wire)?.changes.bytes ?? 0) / listBytesPerWeight);
+
+function* weighingFiles(changes: readonly Change[], rules: readonly KeyRule[]): Steps<number> {
+  let weight = 0;
+  for (const { path, leaf } of changes) {
+    yield 1;
+    for (const keyRule of rulesForPath(rules, path))
+      weight += signingWeight({ path, leaf, keyRule });
+  }
+  return weight;
 }
 
 const inRelease = (path: string): string => signatureFilePaths("openpgp", path)[0] ?? path;

@@ -1,9 +1,17 @@
+import { BusyError } from "./limiter.ts";
+
 /** Limit on the total size of the change lists whose content is fetched concurrently for one publisher, bytes. */
 export const fetchingBytesMax = 64 * 1024 * 1024;
 
 interface Queue {
   size: number;
   readonly waiting: { readonly size: number; readonly resume: () => void }[];
+}
+
+/** What ends the wait of a task for its turn. It then rejects with a {@link BusyError}. */
+interface Wait {
+  readonly signal?: AbortSignal | undefined;
+  readonly timeoutMs?: number | undefined;
 }
 
 /**
@@ -19,13 +27,10 @@ export class FairQueue<Key> {
     this.#sizeMax = sizeMax;
   }
 
-  async run<T>(key: Key, size: number, work: () => Promise<T>): Promise<T> {
+  async run<T>(key: Key, size: number, work: () => Promise<T>, wait: Wait = {}): Promise<T> {
     const queue = this.#queues.get(key) ?? { size: 0, waiting: [] };
     this.#queues.set(key, queue);
-    if (queue.waiting.length > 0 || !this.#fits(queue, size))
-      await new Promise<void>((resume) => {
-        queue.waiting.push({ size, resume });
-      });
+    if (queue.waiting.length > 0 || !this.#fits(queue, size)) await this.#wait(queue, size, wait);
     else queue.size += size;
     try {
       return await work();
@@ -34,6 +39,26 @@ export class FairQueue<Key> {
       this.#startWaiting(queue);
       if (queue.size === 0 && queue.waiting.length === 0) this.#queues.delete(key);
     }
+  }
+
+  #wait(queue: Queue, size: number, { signal, timeoutMs }: Wait): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const end = (settle: () => void): void => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", giveUp);
+        settle();
+      };
+      const task = { size, resume: () => end(resolve) };
+      const giveUp = (): void => {
+        queue.waiting.splice(queue.waiting.indexOf(task), 1);
+        end(() => reject(new BusyError()));
+        this.#startWaiting(queue);
+      };
+      const timer = timeoutMs === undefined ? undefined : setTimeout(giveUp, timeoutMs);
+      queue.waiting.push(task);
+      if (signal?.aborted === true) giveUp();
+      else signal?.addEventListener("abort", giveUp);
+    });
   }
 
   #fits(queue: Queue, size: number): boolean {

@@ -6,4 +6,4 @@
 
 export { fetchCuts, findCopies, totalLength } from "./find-copies.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./overlap.ts";
-export { findRenamedBases, renamedBases } from "./renamed-bases.ts";
+export { findingRenamedBases, findRenamedBases, renamedBases } from "./renamed-bases.ts";

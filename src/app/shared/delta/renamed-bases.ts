@@ -1,4 +1,4 @@
-import type { Digest } from "../../../core/base/index.ts";
+import { type Digest, runToEnd, type Steps } from "../../../core/base/index.ts";
 import type { Change, Difference } from "../../../core/mirror/index.ts";
 
 /** A smaller file is not worth the requests that a wrong guess costs, bytes. */
@@ -33,15 +33,25 @@ export function renamedBases(
   changes: readonly Change[],
   before: (path: string) => Digest | undefined,
 ): Map<Digest, Digest> {
+  return runToEnd(findingRenamedBases(changes, before));
+}
+
+/** {@link renamedBases} in steps. */
+export function* findingRenamedBases(
+  changes: readonly Change[],
+  before: (path: string) => Digest | undefined,
+): Steps<Map<Digest, Digest>> {
   const bases = new Map<Digest, Digest>();
   const large = changes.filter(({ leaf }) => leaf?.kind === "file" && leaf.size >= renamedBytesMin);
   if (large.length === 0) return bases;
   const removed = new Map<string, string | undefined>();
   for (const { path } of changes.filter(({ leaf }) => leaf === undefined)) {
+    yield 1;
     const shape = shapeOf(path);
     removed.set(shape, removed.has(shape) ? undefined : path);
   }
   for (const { path, leaf } of large.slice(0, guessesMax)) {
+    yield 2 * numbersMax;
     if (leaf?.kind !== "file" || before(path) !== undefined) continue;
     const base = [...predecessorsOf(path), removed.get(shapeOf(path)) ?? []]
       .flat()

@@ -10,6 +10,6 @@ export { extendsSignatures, readSignatureFile } from "./kept-signatures.ts";
 export { certificateMessage, fingerprintOf, openpgpKey } from "./openpgp.ts";
 export { dearmour, FieldReader, readPackets, readSignaturePacket } from "./openpgp-packets.ts";
 export { isSignedBy, noteLine, publicKeyFormatters } from "./signature-formats.ts";
-export { type SignedChanges, signFiles } from "./signed-files.ts";
+export { type SignedChanges, signFiles, signingWeight } from "./signed-files.ts";
 export { CancelledError, isUnsignable, type NamedKey, type Signing } from "./signing.ts";
 export { linksToSignedFile } from "./update-view.ts";

@@ -75,6 +75,8 @@ interface FileToSign {
   readonly view: UpdateView;
 }
 
+type SignedPath = Pick<Change, "path" | "leaf"> & Pick<FileToSign, "keyRule">;
+
 /** Nix writes its signature into the file itself. Other formats must sign the result. */
 const isEmbedded = ({ keyRule }: FileToSign): boolean => keyRule.rule.form === "nix";
 
@@ -218,11 +220,17 @@ function* listFilesToSign(
 }
 
 /** Bytes of a file that are held in memory; 0 if its format needs only a hash. */
-function textBytes({ path, leaf, keyRule }: FileToSign): number {
+function textBytes({ path, leaf, keyRule }: SignedPath): number {
+  if (leaf?.kind !== "file") return 0;
   const { form } = keyRule.rule;
   const isText =
     form === "openpgp" ? /(^|\/)Release$/.test(path) : !/^(ssh|minisign|pacman)$/.test(form);
   return isText ? leaf.size : 0;
+}
+
+/** What signing a file adds to the weight of its update. A weight of one stands for 8 MiB of files in memory. */
+export function signingWeight(file: SignedPath): number {
+  return Math.min(textBytes(file), textBytesMax) / (2 * textBytesMax);
 }
 
 /** Divides the files into batches, identically on every writer. */
