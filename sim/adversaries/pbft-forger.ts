@@ -76,7 +76,7 @@ class Coalition {
     this.#shunned = new Set(
       world.network.writers.map(({ index }) => index).filter(() => random.chance(shunning)),
     );
-    this.#falseFields = new Set([0, 1, 2, 3, 4, 5, 6, 7, 8].filter(() => random.chance(0.4)));
+    this.#falseFields = new Set([0, 1, 2, 3, 4, 5, 6, 7, 8, 9].filter(() => random.chance(0.4)));
     this.#everyMs = this.#pick([20, 100, 400]);
     this.#repeat();
   }
@@ -168,6 +168,7 @@ class Coalition {
       { fetch: { id: this.#used.frames + 1, digests: names.map(({ digest }) => digest) } },
       { served: this.#seen.statusOf(victim)?.fetch?.id ?? 1 },
       { decided: Math.max(0, last.index + this.#pick([-1, 1, 1, 3, 1000])) },
+      { received: this.#pick([0, 2 ** 40]) },
       { isRecovering: true },
       { isWaiting: true },
       { clockMs: genuine.clockMs + this.#pick([-86_400_000, -6000, 2000, 86_400_000]) },

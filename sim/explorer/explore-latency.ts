@@ -129,7 +129,8 @@ class LatencyWorld implements Surroundings {
     if (effect.type === "send") this.#send(writer, effect.peer, effect.frame);
     if (effect.type === "broadcast")
       for (const { author } of this.#writers)
-        if (author !== writer.author) this.#send(writer, author, effect.frame);
+        if (author !== writer.author && !effect.except?.includes(author))
+          this.#send(writer, author, effect.frame);
     if (effect.type === "serve-records")
       this.#send(writer, effect.peer, this.protocol.recordsFrame(writer.read(effect.names)));
     if (effect.type === "lag") this.scheduler.after(2 * this.#linkMs, () => this.#catchUp(writer));

@@ -247,7 +247,7 @@ class RandomWorld implements Surroundings {
     if (effect.type === "send") this.#carry(writer, effect.peer, effect.frame);
     if (effect.type === "broadcast")
       for (const peer of this.#links.get(writer)?.keys() ?? [])
-        this.#carry(writer, peer, effect.frame);
+        if (!effect.except?.includes(peer)) this.#carry(writer, peer, effect.frame);
     if (effect.type === "serve-records")
       this.#carry(writer, effect.peer, this.protocol.recordsFrame(writer.read(effect.names)));
     if (effect.type === "lag")

@@ -195,6 +195,9 @@ export const pbftMutants = [
     says: "sequential pbft: frames are relayed without a budget",
     test: "core/pbft/amplification",
   },
+  scripted("requests are pushed without a window", ">= windowBytes", ">= Infinity", "push-window"),
+  scripted("requests are never confirmed", "number > received", "true", "push-window"),
+  scripted("a leader keeps its fast clock", "Math.min(ownMs, earlierMs)", "ownMs", "order-time"),
   scripted("one clock moves the earliest time", "sorted[f]", "sorted[0]", "order-time"),
   scripted(
     "a leader names a large request that few have",

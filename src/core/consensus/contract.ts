@@ -48,8 +48,14 @@ export type ConsensusInput =
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
-  /** With `isBacklogged`, earlier submissions of this host wait for execution, so further ones should not be ordered yet. */
-  | { readonly type: "throttle"; readonly pace: Pace; readonly isBacklogged?: boolean }
+  | {
+      readonly type: "throttle";
+      readonly pace: Pace;
+      /** Whether execution lags enough to delay a publish. That begins before the pace changes. */
+      readonly isLagging?: boolean;
+      /** Whether earlier submissions of this host wait for execution, so that further ones should not be ordered yet. */
+      readonly isBacklogged?: boolean;
+    }
   /** This host joined a group that splits off. It never signs anything for the current group again. */
   | { readonly type: "leave" }
   | { readonly type: "tick" };
@@ -70,7 +76,7 @@ export type ConsensusEffect =
   | { readonly type: "misbehaviour"; readonly proof: Misbehaviour }
   | { readonly type: "send"; readonly peer: Author; readonly frame: Uint8Array }
   /** Goes to every peer that has completed the handshake. Other peers may relay a large frame. */
-  | { readonly type: "broadcast"; readonly frame: Uint8Array }
+  | { readonly type: "broadcast"; readonly frame: Uint8Array; readonly except?: readonly Author[] }
   /** Sends the peer those of the named records that are in the write-ahead log ({@link Protocol.recordsFrame}). */
   | {
       readonly type: "serve-records";

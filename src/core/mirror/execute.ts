@@ -51,6 +51,11 @@ import type { WriteCheck } from "./write-check.ts";
 /** Work charged for every message, in the units of `Steps`: the verification of one signature. */
 const messageWork = 10;
 
+/** Estimates the signature checks of a message. A client's record has one, and any other long one may be full of them. */
+function checksOf({ kind, bytes }: OrderedMessage): number {
+  return kind === messageKinds.append || bytes.length < 1024 ? 1 : Math.floor(bytes.length / 128);
+}
+
 interface AttemptOptions {
   readonly view: MirrorView;
   readonly config: MirrorConfig;
@@ -180,7 +185,7 @@ export class Execution {
     // The plain application messages of a commit get their indexes before those in client records.
     this.#ledger.state = { ...this.#ledger.state, messages: before + applications };
     for (const message of messages) {
-      yield messageWork;
+      yield messageWork * checksOf(message);
       const { policy } = this.#ledger.state;
       if (this.#skips.enter({ message })) yield* this.#onMessage(message);
       else if (message.kind === messageKinds.append) this.#appends.push(undefined);

@@ -9,6 +9,7 @@ import type { Fetch, Status } from "./messages.ts";
 import type { Outbox } from "./outbox.ts";
 import { OwnRequests } from "./own-requests.ts";
 import type { Peer, Peers } from "./peers.ts";
+import { PushWindow } from "./push-window.ts";
 import { readRequestRecord } from "./records.ts";
 import {
   isLarge,
@@ -29,6 +30,7 @@ interface DisseminationDeps extends SignContext, VerifyContext {
   readonly onItsWayMs: OnItsWay;
   /** Called when this host has a further request, which its next status names. */
   readonly onChange: () => void;
+  readonly sendStatus: (peer: Author) => void;
 }
 
 /** A header whose requests this host needs now, and the writers that should have them. */
@@ -52,6 +54,7 @@ export class Dissemination {
   readonly backPressure: BackPressure;
   readonly #deps: DisseminationDeps;
   readonly #availability = new Availability();
+  readonly #window = new PushWindow();
   readonly #fetcher: Fetcher;
   readonly #repeatedFetches: KeyedRateLimiter<Author>;
 
@@ -101,13 +104,16 @@ export class Dissemination {
 
   /** Signs and broadcasts this host's requests that are due. See {@link OwnRequests.create}. */
   sendOwn(position: Parameters<OwnRequests["create"]>[0], evenIfEmpty: boolean): void {
-    const { outbox, onChange } = this.#deps;
+    const { outbox, peers, onChange } = this.#deps;
     for (;;) {
       this.own.measure((request) => this.#isAvailable(request), outbox.nowMs);
       const request = this.own.create(position, evenIfEmpty, outbox.nowMs);
       if (request === undefined) return;
       this.table.addTrusted(request);
-      outbox.broadcast({ type: "request", wire: request.wire });
+      const skipped = peers.ready
+        .map(({ author }) => author)
+        .filter((peer) => !this.#window.take(peer, request));
+      outbox.broadcast({ type: "request", wire: request.wire }, skipped);
       onChange();
     }
   }
@@ -116,11 +122,12 @@ export class Dissemination {
 
   onLinkChanged(peer: Author): void {
     this.#availability.clear(peer);
+    this.#window.onLinkChanged(peer);
     this.#fetcher.close(peer, { isUseful: false }, this.#deps.outbox.nowMs);
   }
 
   onRequest(peer: Author, wire: Uint8Array): void {
-    const { config, outbox } = this.#deps;
+    const { config, outbox, sendStatus } = this.#deps;
     const request = readRequest(wire, config);
     if (!request.ok) return outbox.fault(peer, request.error);
     if (request.value.author !== peer)
@@ -130,6 +137,7 @@ export class Dissemination {
       });
     this.onStored(peer, request.value);
     if (this.table.addBroadcast(request.value)) this.#announce(request.value);
+    if (this.#window.onRequest(request.value)) sendStatus(peer);
   }
 
   #announce(request: Request): void {
@@ -159,10 +167,12 @@ export class Dissemination {
     this.#fetcher.close(peer, { isUseful, isLarge: hasLarge }, outbox.nowMs);
   }
 
-  onStatus(peer: Peer, { stored, fetch, served, decided }: Status): void {
+  onStatus(peer: Peer, { stored, fetch, served, received, decided }: Status): void {
     const { outbox } = this.#deps;
     const { author } = peer;
     for (const name of stored) this.onStored(author, name);
+    const offered = stored.find((name) => name.author === author)?.number ?? 0;
+    this.#window.onStatus(author, { received, offered });
     // Links keep frames in order, so the response would have arrived before this status.
     if (served === this.#fetcher.openAt(author)?.id)
       this.#fetcher.close(author, { isUseful: false }, outbox.nowMs);
@@ -176,12 +186,17 @@ export class Dissemination {
   }
 
   /** This module's part of a status. */
-  statusFor(author: Author): Pick<Status, "stored" | "fetch" | "served"> {
+  statusFor(author: Author): Pick<Status, "stored" | "fetch" | "served" | "received"> {
     const { peers, outbox } = this.#deps;
     const served = peers.get(author)?.served;
     const fetch: Fetch | undefined = this.#fetcher.openAt(author);
     const isSent = served !== undefined && outbox.nowMs >= served.atMs + servingMs;
-    return { stored: this.table.waiting, fetch: fetch ?? null, served: isSent ? served.id : 0 };
+    return {
+      stored: this.table.waiting,
+      fetch: fetch ?? null,
+      served: isSent ? served.id : 0,
+      received: this.#window.confirm(author),
+    };
   }
 
   // ── missing requests ──

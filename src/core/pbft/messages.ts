@@ -50,6 +50,8 @@ export interface Status {
   readonly fetch: Fetch | null;
   /** The id of the recipient's last fetch that the sender has responded to; 0 if none. */
   readonly served: number;
+  /** The recipient's own requests up to this number are no longer on their way to the sender. */
+  readonly received: number;
   /** The recipient's newest vote. It shows the recipient if its disk is an older copy. */
   readonly echo: Vote | null;
   /** The leader's vote in the proposal that the sender has accepted. It exposes a leader that sends several. */
@@ -126,14 +128,15 @@ function statusValue(status: Status): Value {
     stored.map(nameValue),
     fetch && [fetch.id, fetch.digests.map(fromHex)],
     served,
+    status.received,
     status.echo && voteValue(status.echo),
     status.proposed && voteValue(status.proposed),
   ];
 }
 
 const statusShape: Shape<Status> = (value, what) => {
-  const [group, epoch, decided, isRecovering, isWaiting, ...rest] = fields(11)(value, what);
-  const [clockMs, stored, fetch, served, echo, proposed] = rest;
+  const [group, epoch, decided, isRecovering, isWaiting, ...rest] = fields(12)(value, what);
+  const [clockMs, stored, fetch, served, received, echo, proposed] = rest;
   return {
     type: "status",
     group: digest(group, `${what}.group`),
@@ -145,6 +148,7 @@ const statusShape: Shape<Status> = (value, what) => {
     stored: perWriter(nameShape)(stored, `${what}.stored`),
     fetch: optional(fetchShape)(fetch, `${what}.fetch`),
     served: natural()(served, `${what}.served`),
+    received: natural()(received, `${what}.received`),
     echo: optional(voteShape)(echo, `${what}.echo`),
     proposed: optional(phaseShape("prepare"))(proposed, `${what}.proposed`),
   };

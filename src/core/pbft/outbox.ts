@@ -60,8 +60,12 @@ export class Outbox {
     this.emit({ type: "send", peer, frame: encodeMessage(message) });
   }
 
-  broadcast(message: PbftMessage): void {
-    this.emit({ type: "broadcast", frame: encodeMessage(message) });
+  broadcast(message: PbftMessage, except: readonly Author[] = []): void {
+    this.emit({
+      type: "broadcast",
+      frame: encodeMessage(message),
+      ...(except.length > 0 && { except }),
+    });
   }
 
   fault(peer: Author, { code, detail }: Fault): void {

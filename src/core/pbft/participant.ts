@@ -90,7 +90,12 @@ export class PbftParticipant implements Consensus {
       outbox.fault(peer, { code: "NOT_JUSTIFIED", detail: "a vote or its proof is invalid" }),
     );
     const deps = { ...this.#context, outbox, peers, pacing, onChange: () => this.#repeatSoon() };
-    this.#requests = new Dissemination(restored.state.last, { ...deps, nonce, onItsWayMs });
+    this.#requests = new Dissemination(restored.state.last, {
+      ...deps,
+      nonce,
+      onItsWayMs,
+      sendStatus: (peer) => this.#sendStatus(peer),
+    });
     this.#voter = new Voter(restored.state, {
       ...deps,
       guard,
@@ -190,7 +195,7 @@ export class PbftParticipant implements Consensus {
         this.#convicted = input.corrupt;
         return;
       case "throttle":
-        this.#requests.backPressure.isLagging = input.pace !== "full";
+        this.#requests.backPressure.isLagging = input.isLagging ?? input.pace !== "full";
         this.#isBacklogged = input.isBacklogged === true;
         return;
       case "leave":

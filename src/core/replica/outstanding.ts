@@ -11,6 +11,8 @@ export class OutstandingSubmissions {
   readonly #open = new Map<number, { readonly ticket: number; readonly segment: Segment }>();
   /** Batch → its tickets. It is void if an earlier one ends the epoch. Bound: the queue of execution. */
   readonly #queued = new Map<number, readonly number[]>();
+  /** The unexecuted batches with submissions, deferred ones too. Bound: the open submissions. */
+  readonly #decided = new Set<number>();
   #next = 1;
 
   /** Records a submission. Returns it with the ticket for the consensus algorithm. */
@@ -19,6 +21,11 @@ export class OutstandingSubmissions {
     this.#open.set(ownTicket, { ticket, segment });
     assert(this.#open.size < this.#next, "every submission has a ticket of its own");
     return { ticket: ownTicket, segment };
+  }
+
+  /** Notes a batch of the order, which may reach the queue of execution much later. */
+  onDecided({ index, payloads }: AcceptedBatch): void {
+    if (payloads.some(({ tickets }) => tickets.length > 0)) this.#decided.add(index);
   }
 
   /** Notes the submissions that a batch ordered. Returns the batch with the tickets of their submitters. */
@@ -49,6 +56,7 @@ export class OutstandingSubmissions {
   executed(index: number): void {
     for (const ownTicket of this.#queued.get(index) ?? []) this.#open.delete(ownTicket);
     this.#queued.delete(index);
+    this.#decided.delete(index);
   }
 
   /**
@@ -56,7 +64,7 @@ export class OutstandingSubmissions {
    * takes milliseconds, so further submissions should wait and share a batch. Other writers' batches never count.
    */
   get isBacklogged(): boolean {
-    return this.#queued.size >= 2;
+    return this.#decided.size >= 2;
   }
 
   get unordered(): readonly Submission[] {

@@ -3,6 +3,8 @@ import { messageKinds } from "../mirror/index.ts";
 
 /** The work above which writers slow down, in signature checks: one or two seconds. */
 const workMax = 16_384;
+/** The work that delays a publish noticeably, since that passes the backlog twice. */
+const laggingWork = 2048;
 /** A message may ask for one signature check with this many bytes. */
 const bytesPerCheck = 128;
 
@@ -21,6 +23,10 @@ export class UncertifiedWork {
 
   get isExcessive(): boolean {
     return this.#total > workMax;
+  }
+
+  get isLagging(): boolean {
+    return this.#total > laggingWork;
   }
 
   onAccepted(batch: AcceptedBatch): void {

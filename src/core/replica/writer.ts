@@ -53,10 +53,7 @@ export class WriterHost {
   /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
-  #throttle: { readonly pace: Pace; readonly isBacklogged: boolean } = {
-    pace: "full",
-    isBacklogged: false,
-  };
+  #throttle = { pace: "full" as Pace, isLagging: false, isBacklogged: false };
   /** The time of the step in progress. */
   #nowMs = 0;
   #step = new StepBuilder<HostRecord, WriterEffect>();
@@ -264,8 +261,8 @@ export class WriterHost {
   }
 
   /** Sends a consensus frame to all other writers, directly or through relays, as configured. */
-  #broadcastConsensus(frame: Uint8Array): void {
-    const peers = [...this.#peers.ready];
+  #broadcastConsensus(frame: Uint8Array, except: readonly Author[] = []): void {
+    const peers = [...this.#peers.ready].filter((peer) => !except.includes(peer));
     this.#sendAll(this.#spreading.broadcast(frame, peers, this.#time.latestMs));
   }
 
@@ -400,11 +397,12 @@ export class WriterHost {
       case "wake":
         return void this.#step.effects.push(effect);
       case "accept":
+        this.#outstanding.onDecided(effect.batch);
         return this.#onReplicaEffects(this.#replica.accept(effect.batch, nowMs));
       case "send":
         return this.#sendFrame(effect.peer, effect.frame);
       case "broadcast":
-        return this.#broadcastConsensus(effect.frame);
+        return this.#broadcastConsensus(effect.frame, effect.except);
       case "greeted":
         return this.#onHandshake(effect.peer, nowMs);
       case "heard":
@@ -447,10 +445,12 @@ export class WriterHost {
   }
 
   #updateThrottle(nowMs: number): void {
-    const { pace } = this.#replica;
+    const { pace, isLagging } = this.#replica;
     const { isBacklogged } = this.#outstanding;
-    if (pace === this.#throttle.pace && isBacklogged === this.#throttle.isBacklogged) return;
-    this.#throttle = { pace, isBacklogged };
+    const last = this.#throttle;
+    if (pace === last.pace && isLagging === last.isLagging && isBacklogged === last.isBacklogged)
+      return;
+    this.#throttle = { pace, isLagging, isBacklogged };
     this.#stepConsensus({ type: "throttle", ...this.#throttle }, nowMs);
   }
 

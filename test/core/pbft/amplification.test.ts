@@ -47,7 +47,14 @@ const patterns: readonly ((step: number) => number)[] = [
 ];
 
 function status({ signer: { config } }: Pick<Strike, "signer">, fields: Partial<Status>): Status {
-  const idle = { decided: 0, isRecovering: false, isWaiting: false, clockMs: 0, served: 0 };
+  const idle = {
+    decided: 0,
+    isRecovering: false,
+    isWaiting: false,
+    clockMs: 0,
+    served: 0,
+    received: 0,
+  };
   const none = { stored: [], fetch: null, echo: null, proposed: null };
   return { type: "status", ...config, ...idle, ...none, ...fields };
 }

@@ -68,6 +68,7 @@ function* messagesOf(step: number, signer: SignContext): Generator<PbftMessage> 
     stored: names,
     fetch: { id: 1 + step, digests: names.map(({ digest }) => digest) },
     served: step,
+    received: 0,
     echo: null,
     proposed: null,
   };

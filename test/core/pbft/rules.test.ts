@@ -16,6 +16,7 @@ import {
   nextHeader,
   type PbftMessage,
   pbft,
+  readRequest,
   type Status,
   signRequest,
   signVote,
@@ -38,6 +39,8 @@ const as = (i: number) => ({ config, self: Author(i), sign: signer(`w${i}`).sign
 class Subject {
   readonly sent: PbftMessage[] = [];
   readonly effects: string[] = [];
+  /** For each own request, the peers to which it was not pushed. */
+  readonly skipped: (readonly number[])[] = [];
   guard = 0;
   nowMs = startMs;
   readonly consensus;
@@ -60,6 +63,8 @@ class Subject {
       for (const effect of step.effects) {
         const message = effect.type === "broadcast" ? decodeMessage(effect.frame) : undefined;
         if (message?.ok) this.sent.push(message.value);
+        if (message?.ok && message.value.type === "request" && effect.type === "broadcast")
+          this.skipped.push(effect.except ?? []);
         this.effects.push(effect.type);
       }
     }
@@ -75,7 +80,14 @@ class Subject {
   }
 
   status(peer: number, fields: Partial<Status> = {}): void {
-    const idle = { decided: 0, isRecovering: false, isWaiting: false, stored: [], served: 0 };
+    const idle = {
+      decided: 0,
+      isRecovering: false,
+      isWaiting: false,
+      stored: [],
+      served: 0,
+      received: 0,
+    };
     const none = { fetch: null, echo: null, proposed: null };
     this.from(peer, { type: "status", ...epoch, clockMs: this.nowMs, ...idle, ...none, ...fields });
   }
@@ -293,4 +305,33 @@ test("a writer recovers if a peer has accepted a proposal of its own that it doe
   const header = nextHeader(genesis, { round: 0, tsMs: startMs, parts: [] }, config);
   writer.status(1, { proposed: ballot(0, "prepare", header) });
   assert.equal(writer.consensus.vitals.isSigning, false);
+});
+
+test("an author skips a peer that has not confirmed 1.25 MiB, until it does", () => {
+  const writer = new Subject(3);
+  const segment = segmentOf(0, Array(7).fill(Buffer.alloc(65_000)));
+  let last = genesis;
+  for (let number = 1; number <= 5; number++) {
+    if (number === 5) writer.status(2, { received: 1, decided: last.index });
+    writer.step({ type: "submit", ticket: number, segment });
+    const sent = writer.sent.findLast((message) => message.type === "request");
+    const request = readRequest(sent?.wire ?? assert.fail(), config);
+    assert.ok(request.ok);
+    for (const peer of [0, 1]) writer.status(peer, { received: number, decided: last.index });
+    last = nextHeader(last, { round: 0, tsMs: startMs, parts: [request.value] }, config);
+    const signatures = [0, 1, 2].map((author) => ballot(author, "commit", last));
+    const certificate = { ...ballot(0, "commit", last), signatures };
+    writer.from(0, { type: "decision", header: last, certificate });
+  }
+  assert.deepEqual(writer.skipped, [[], [], [], [2], []]);
+});
+
+test("a writer confirms a peer's requests after 128 KiB, also those that it does not keep", () => {
+  const writer = new Subject(3);
+  const sends = () => writer.effects.filter((type) => type === "send").length;
+  const before = sends();
+  for (const number of [50, 51]) writer.request(2, { number, bytes: 60_000 });
+  assert.equal(sends(), before);
+  writer.request(2, { number: 52, bytes: 60_000 });
+  assert.equal(sends(), before + 1);
 });
