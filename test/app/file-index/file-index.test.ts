@@ -46,3 +46,23 @@ test("without the change lists, a large directory is indexed in bounded writes",
   for (const { arguments: parts } of writes.mock.calls)
     assert.ok(parts.flatMap((part) => [...(part as Iterable<unknown>)]).length <= 2048);
 });
+
+test("the index waits for the store, however few files each height has", async (t) => {
+  const leaf = { kind: "file", digest: sha256(Buffer.of()), size: 0, executable: false } as const;
+  const changes = Array.from({ length: 100 }, (_, i) => ({ path: `${i}`.padEnd(4000, "x"), leaf }));
+  function* read() {
+    yield 1;
+    return { ok: true, value: { tree: "t", changes } };
+  }
+  const state = new SimStateStore((flush) => flush());
+  const flushes = t.mock.method(state, "flushed");
+  const index = new FileIndex({
+    state,
+    archive: { height: () => ({ changes: leaf.digest }) } as unknown as Archive,
+    lists: { read: async () => ({ read }) } as unknown as ChangeLists,
+    isStopped: () => false,
+    complete: () => 25,
+  });
+  assert.ok(await index.ready(60_000));
+  assert.equal(flushes.mock.callCount(), 2);
+});

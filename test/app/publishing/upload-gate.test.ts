@@ -39,7 +39,7 @@ test("publishers take turns to scan", async () => {
   await Promise.all(
     [..."aaaaaaaab"].map((key) => gate.scan(upload(key, 1).update, async () => order.push(key))),
   );
-  assert.equal(order.indexOf("b"), 5);
+  assert.equal(order.indexOf("b"), 2);
 });
 
 test("a publisher applies few deltas at once", async () => {

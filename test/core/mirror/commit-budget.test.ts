@@ -148,6 +148,22 @@ describe("what one commit may publish", () => {
     assert.deepEqual(replica.outcomes(), ["published", "published", "conflict"]);
   });
 
+  test("a part is charged for the nodes that its merge compares, also if it then conflicts", (t) => {
+    const replica = newReplica();
+    const publish = (changes: Change[], options = {}): void => {
+      const { id, message } = update(replica, alice, changes, options);
+      replica.run([message, ...[0, 1, 2].map((author) => held(author, id))]);
+    };
+    const [name, part] = [stagingTreeName("tree", "0000000"), [put("mine", "1")]];
+    publish(part, { tree: name });
+    publish([{ path: "mine", leaf: { kind: "link", target: "x".repeat(4000) }, expect: "absent" }]);
+    const charge = t.mock.method(PublishingBudget.prototype, "takeNodeBytes");
+    const follows = changesDigest(encodeChanges({ tree: name, baseHeight: 0, changes: part }));
+    publish([put("last", "1")], { stage: { name, follows } });
+    assert.equal(replica.outcomes().at(-1), "conflict");
+    assert.equal(charge.mock.calls[0]?.arguments[1], 4004);
+  });
+
   test("the budget survives a restart", () => {
     const decoded = decodeState(encodeState(newReplica().state));
     assert.equal(decoded.ok && decoded.value.commitChanges, 100_000);

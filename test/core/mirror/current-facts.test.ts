@@ -243,6 +243,21 @@ describe("a stage", () => {
   const all = [0, 1, 2];
   const tree = "tree~s0000000";
 
+  it("ends at the lift of any notice with very deep paths in its tree, from version 6 on", () => {
+    for (const [protocol, depth, stages] of [
+      [6, 64, 1],
+      [6, 65, 0],
+      [5, 65, 1],
+    ] as const) {
+      const network = new Network(protocol);
+      network.grant([ben], ["tree"]);
+      network.submit("a", all, { tree }, ben);
+      const trees = [`tree${"/d".repeat(depth)}`];
+      network.notice("a", { trees, lifts: network.notice("a", { trees }) });
+      assert.equal(network.state.stages.size, stages);
+    }
+  });
+
   it("ends if a takedown in its tree begins and is lifted while it is open", () => {
     for (const [trees, isOpenedFirst, outcome] of [
       [[], true, "expired"],

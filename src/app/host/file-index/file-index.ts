@@ -25,8 +25,8 @@ interface TreeAt {
 
 /** The number of entries in one write. */
 const entriesPerWrite = 2048;
-/** The number of entries after which the index waits until they are durable. */
-const unflushedMax = 32_768;
+/** The memory of written entries after which the index waits until they are durable, and that of one besides its path. */
+const unflushedBytes = { max: 8 * 2 ** 20, perEntry: 200 };
 /** Limits on the results of a lookup, and on the entries scanned for them. */
 const resultsMax = 10;
 const scannedMax = 200;
@@ -45,7 +45,7 @@ export class FileIndex {
   readonly #isStopped: () => boolean;
   readonly #completeHeight: () => number;
   #running: Promise<void> | undefined;
-  /** Entries written since the last wait for the state store. */
+  /** The memory of the entries written since the last wait for the state store. */
   #unflushed = 0;
 
   constructor(deps: {
@@ -144,7 +144,7 @@ export class FileIndex {
       entries = [];
       if (this.#isStopped()) return;
     }
-    this.#state.write(entries);
+    await this.#write(entries);
   }
 
   /**
@@ -157,7 +157,6 @@ export class FileIndex {
       if (entry.kind !== "directory" || isStagingTreeName(name)) continue;
       const files = changesBetween(directories, { before: undefined, after: entry.root });
       await this.#addChanges(files, { tree: name, height });
-      await setImmediate();
       if (this.#isStopped()) return;
     }
     this.#store(height);
@@ -166,8 +165,9 @@ export class FileIndex {
   /** Writes entries, and now and then waits for the state store, so that no backlog grows in its memory. */
   async #write(entries: Entries): Promise<void> {
     this.#state.write(entries);
-    this.#unflushed += entries.length;
-    if (this.#unflushed < unflushedMax) return setImmediate();
+    for (const [, path] of entries)
+      this.#unflushed += unflushedBytes.perEntry + (path?.length ?? 0);
+    if (this.#unflushed < unflushedBytes.max) return setImmediate();
     this.#unflushed = 0;
     await this.#state.flushed();
   }

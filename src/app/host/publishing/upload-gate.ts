@@ -1,6 +1,6 @@
 import { fail, limits, type Result } from "../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../core/mirror/index.ts";
-import { FairLimiter, Quota } from "../../shared/async/index.ts";
+import { FairLimiter, FairQueue, Quota } from "../../shared/async/index.ts";
 import type { OpenUpload } from "./upload-quota.ts";
 
 type Blobs = NonNullable<OpenUpload["blobs"]>;
@@ -9,7 +9,7 @@ type Blobs = NonNullable<OpenUpload["blobs"]>;
 const memoryBytes = { entry: 128, transferMin: 256 * 1024 };
 /** The buffers of an ordinary upload must fit, however small the budget of a commit is. */
 const weightMax = 4;
-const scansAtOnce = 4;
+const scansAtOnce = { all: 4, perPayer: 2 };
 /** Bound: it stays empty. */
 const noBlobs: Blobs = new Map();
 
@@ -29,7 +29,8 @@ export class UploadGate {
     all: 3 * limits.uploadMemoryBytesMax,
   });
   readonly #splices = new Quota<string>({ own: 8, all: 32 });
-  readonly #scans = new FairLimiter(scansAtOnce);
+  readonly #scans = new FairLimiter(scansAtOnce.all);
+  readonly #scansOfPayers = new FairQueue<string>(scansAtOnce.perPayer);
   /** The transfers that keep the blobs of an upload in memory, and who pays for those. Bound: `#memory`. */
   readonly #holders = new Map<
     Blobs,
@@ -46,9 +47,10 @@ export class UploadGate {
     return this.#isPublic(update) ? "" : update.record.publisher;
   }
 
-  /** Runs work that visits all blobs of an update, and never waits for its client. Throws BusyError. */
+  /** Runs work that visits all blobs of an update, and never waits for its client. One payer never has all slots. */
   scan<T>(update: SignedUpdate, work: () => Promise<T>): Promise<T> {
-    return this.#scans.run(this.payerOf(update), work);
+    const payer = this.payerOf(update);
+    return this.#scansOfPayers.run(payer, 1, () => this.#scans.run(payer, work));
   }
 
   /**

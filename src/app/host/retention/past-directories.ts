@@ -130,6 +130,7 @@ export class PastDirectories {
       this.#failed.add(source);
     }
     if (!isStopped()) state.write(entries);
+    await state.drained();
   }
 }
 

@@ -24,15 +24,18 @@ const mergeMax = {
   bytes: Math.floor((limits.changeListBytesMax * limits.stageMergeChangesMax) / limits.changesMax),
 };
 
+/** Names in the paths of a notice that a lift looks up. With more, any change of its trees ends a stage. */
+const liftNamesMax = 64;
+
 /** What the budget of a commit learns of {@link Staging.apply}, and allows it. */
 interface ApplyBudget {
   /** Gets what a merge has left of {@link Staging.mergedChangesMax}. */
   readonly onUnused: (changes: number) => void;
-  /** Runs steps; `undefined` if they write more nodes than are left. */
-  readonly metered: (steps: Steps<Applied>) => Steps<Applied | undefined>;
+  /** Runs steps; `undefined` if they search or write more nodes than are left. */
+  readonly metered: <T>(steps: Steps<T>) => Steps<T | undefined>;
 }
 
-/** A list writes too many nodes. If its merge already does, `merged` names paths of that. */
+/** A list writes too many nodes. If its merge already does, `merged` names the paths of that, if known. */
 interface TooLarge {
   readonly kind: "too-large";
   readonly merged?: readonly string[];
@@ -93,6 +96,8 @@ export class Staging {
   *endCoveredBy({ number, trees: patterns }: Pick<Notice, "number" | "trees">): Steps<void> {
     const { stages, trees } = this.#ledger.state;
     const ended = new Map<string, undefined>();
+    const names = patterns.reduce((sum, pattern) => sum + pattern.split("/").length - 1, 0);
+    const isCoarse = hasRule("commitBudget", this.#ledger.state) && names > liftNamesMax;
     for (const [name, { opened, base }] of stages) {
       if (opened >= number) continue;
       yield patterns.length;
@@ -100,7 +105,7 @@ export class Staging {
         const { tree, path } = splitPattern(pattern);
         if (!treeCovers(tree, name)) return false;
         const entryIn = (root: Digest | undefined): Digest | undefined =>
-          path === undefined ? root : this.#contentAt(root, path);
+          path === undefined || isCoarse ? root : this.#contentAt(root, path);
         return entryIn(this.#rootOf(name)) !== entryIn(base);
       };
       if (patterns.length === 0 || patterns.some(isChanged)) ended.set(name, undefined);
@@ -144,7 +149,9 @@ export class Staging {
     const target = this.#rootOf(isStagingTreeName(tree) ? releasedTreeName(tree) : tree);
     if (link === undefined) return (yield* applying(target, changes)) ?? { kind: "too-large" };
     const roots = { before: this.#stage(link.name).base, after: target };
-    const { changes: others, isComplete } = yield* collectingChanges(this.#store, roots, mergeMax);
+    const collected = yield* metered(collectingChanges(this.#store, roots, mergeMax));
+    if (collected === undefined) return { kind: "too-large", merged: [] };
+    const { changes: others, isComplete } = collected;
     const isWeighed = hasRule("commitBudget", this.#ledger.state);
     const weight = isWeighed ? yield* weighingChanges({ changes: others }) : 0;
     const paths = namedConflicts(others.map(({ path }) => path));

@@ -84,10 +84,15 @@ export function isInForce({ lifts, liftedBy }: Notice): boolean {
   return lifts === 0 && liftedBy === 0;
 }
 
+/** Parsed patterns. Bound: the notices in memory. */
+const scopes = new WeakMap<readonly string[], MirroredSet>();
+
 /** Whether a notice is a takedown, lifted or not, that covers its content at a path. */
 export function noticeCovers(
   { lifts, trees }: Notice,
   { tree, path }: { readonly tree: string; readonly path: string },
 ): boolean {
-  return lifts === 0 && new MirroredSet(trees).has(tree, path);
+  const scope = scopes.get(trees) ?? new MirroredSet(trees);
+  scopes.set(trees, scope);
+  return lifts === 0 && scope.has(tree, path);
 }

@@ -268,7 +268,7 @@ class Density {
   get fault(): Result<never> {
     return fail(
       "TOO_DENSE",
-      `the list causes too much work for its length: it needs ${limits.bytesPerChangeMin} bytes per change and ${limits.bytesPerDirectoryMin} per directory; publish fewer deep paths at once`,
+      `the list causes too much work for its length: it needs ${limits.bytesPerChangeMin} bytes per change and ${limits.bytesPerDirectoryMin} per directory; publish fewer short links or deep paths at once`,
     );
   }
 }

@@ -64,7 +64,7 @@ export class DirectoryStore implements Directories {
   readonly #write: NodeWriter;
   readonly #onSearched: (characters: number) => void;
 
-  /** `onSearched` gets the {@link textLength} of the entries in each bucket that {@link finding} reads. */
+  /** `onSearched` gets the {@link textLength} of the entries in each bucket that is searched or compared. */
   constructor(
     read: NodeSource,
     write: NodeWriter,
@@ -167,8 +167,12 @@ export class DirectoryStore implements Directories {
     const nodes = [before, after].map((side) => this.#nodeOf(side));
     yield 2 * nodeWork;
     const [old, current] = nodes as [DirectoryNode, DirectoryNode];
-    if (old.kind === "bucket" && current.kind === "bucket")
+    if (old.kind === "bucket" && current.kind === "bucket") {
+      this.#onSearched(
+        Math.max(sumOf(old.entries, textLength), sumOf(current.entries, textLength)),
+      );
       return yield* pairByName(old.entries, current.entries);
+    }
     const left = childrenOf(old, depth);
     const right = childrenOf(current, depth);
     for (let i = 0; i < 16; i++) yield* this.comparing(left[i], right[i], depth + 1);
