@@ -206,10 +206,10 @@ export const pbftMutants = [
     "dissemination",
   ),
   scripted(
-    "a lagging writer accepts any request at once",
-    "if (this.isLagging)",
-    "if (false)",
-    "back-pressure",
+    "a writer orders checks at any rate",
+    "checks * this.#msPerCheck",
+    "0",
+    "rate-limit",
   ),
   scripted(
     "two votes in a round do not convict",

@@ -51,8 +51,6 @@ export type ConsensusInput =
   | {
       readonly type: "throttle";
       readonly pace: Pace;
-      /** Whether execution lags enough to delay a publish. That begins before the pace changes. */
-      readonly isLagging?: boolean;
       /** Whether earlier submissions of this host wait for execution, so that further ones should not be ordered yet. */
       readonly isBacklogged?: boolean;
     }

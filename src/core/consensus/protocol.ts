@@ -99,6 +99,8 @@ export interface ParticipantParts {
   readonly logsCertificates?: boolean;
   /** Default: no frames are relayed. */
   readonly onItsWayMs?: OnItsWay;
+  /** Estimates the signature checks that executing a payload may cost. Default: none. */
+  readonly checksOf?: (segments: readonly Segment[]) => number;
 }
 
 /** A certified batch, with the records that store it. */

@@ -1,7 +1,6 @@
 import { type Author, type Digest, fail, KeyedRateLimiter } from "../base/index.ts";
-import { type OnItsWay, type Pacing, readPayload } from "../consensus/index.ts";
+import { type OnItsWay, type Pacing, readPayload, type Segment } from "../consensus/index.ts";
 import { Availability } from "./availability.ts";
-import { BackPressure } from "./back-pressure.ts";
 import type { SignContext, VerifyContext } from "./config.ts";
 import { Fetcher, type Wanted } from "./fetcher.ts";
 import type { Header, Part } from "./header.ts";
@@ -10,6 +9,7 @@ import type { Outbox } from "./outbox.ts";
 import { OwnRequests } from "./own-requests.ts";
 import type { Peer, Peers } from "./peers.ts";
 import { PushWindow } from "./push-window.ts";
+import { RateLimit } from "./rate-limit.ts";
 import { readRequestRecord } from "./records.ts";
 import {
   isLarge,
@@ -17,6 +17,7 @@ import {
   type Request,
   type RequestName,
   readRequest,
+  segmentsOf,
   smallRequestBytesMax,
 } from "./request.ts";
 import { RequestTable } from "./request-table.ts";
@@ -28,6 +29,7 @@ interface DisseminationDeps extends SignContext, VerifyContext {
   readonly pacing: Pacing;
   readonly nonce: Uint8Array;
   readonly onItsWayMs: OnItsWay;
+  readonly checksOf: (segments: readonly Segment[]) => number;
   /** Called when this host has a further request, which its next status names. */
   readonly onChange: () => void;
   readonly sendStatus: (peer: Author) => void;
@@ -51,7 +53,7 @@ const repeatedFetchesAtOnce = 4;
 export class Dissemination {
   readonly table: RequestTable;
   readonly own: OwnRequests;
-  readonly backPressure: BackPressure;
+  readonly #rateLimit: RateLimit;
   readonly #deps: DisseminationDeps;
   readonly #availability = new Availability();
   readonly #window = new PushWindow();
@@ -63,7 +65,7 @@ export class Dissemination {
     this.#deps = deps;
     this.table = new RequestTable(last, (request, sender) => this.#verify(request, sender));
     this.own = new OwnRequests(deps, nonce, baseTimeoutMs(pacing));
-    this.backPressure = new BackPressure(config.keys.length);
+    this.#rateLimit = new RateLimit(config.f);
     const timeoutMs = baseTimeoutMs(pacing);
     this.#fetcher = new Fetcher(config.f, {
       pauseMs: pacing.leaderTimeoutMs,
@@ -92,14 +94,14 @@ export class Dissemination {
     return this.#availability.holdersOf(request).length + 1 >= this.#deps.config.quorum;
   }
 
-  /** The requests that a leader would name if execution did not lag. */
+  /** The requests that a leader would name without the rate limit. */
   get available(): readonly Request[] {
     return this.table.waiting.filter((request) => this.#isAvailable(request));
   }
 
-  /** Whether back-pressure lets this host name a writer's next request now, or accept a header that does. */
-  isReady({ author }: Pick<Part, "author">, to: "name" | "accept"): boolean {
-    return this.#deps.outbox.isDue(this.backPressure.readyMs(author, to));
+  /** Whether the rate limit lets this host name a writer's next request now, or accept a header that does. */
+  isReady({ author }: Pick<Part, "author">): boolean {
+    return this.#deps.outbox.isDue(this.#rateLimit.readyMs(author));
   }
 
   /** Signs and broadcasts this host's requests that are due. See {@link OwnRequests.create}. */
@@ -257,7 +259,9 @@ export class Dissemination {
   /** Moves on to the next height. Returns the tickets of this host's submissions in each request. */
   onDecided(header: Header, requests: readonly Request[]): ReadonlyMap<Request, readonly number[]> {
     this.table.advance(header);
-    for (const request of requests) this.backPressure.onOrdered(request, this.#deps.outbox.nowMs);
-    return new Map(requests.map((request) => [request, this.own.onOrdered(request)]));
+    const { outbox, checksOf } = this.#deps;
+    for (const request of requests)
+      this.#rateLimit.onOrdered(request.author, checksOf(segmentsOf(request)), outbox.nowMs);
+    return new Map(requests.map((one) => [one, this.own.onOrdered(one, outbox.nowMs)]));
   }
 }

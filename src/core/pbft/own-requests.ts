@@ -7,6 +7,7 @@ import { isLarge, type Request, signRequest, smallRequestBytesMax } from "./requ
 interface Pending {
   readonly request: Request;
   readonly submissions: readonly Submission[];
+  readonly createdMs: number;
   /** When it began to use the uplink. Undefined once a quorum has it. */
   sentMs: number | undefined;
 }
@@ -62,7 +63,8 @@ export class OwnRequests {
     const segments = submissions.map(({ segment }) => segment);
     const number = (last.counts[this.#context.self] ?? 0) + 1 + length;
     const request = signRequest({ number, nonce: this.#nonce, segments }, this.#context);
-    this.#pending.push({ request, submissions, sentMs: isLarge(request) ? nowMs : undefined });
+    const sentMs = isLarge(request) ? nowMs : undefined;
+    this.#pending.push({ request, submissions, createdMs: nowMs, sentMs });
     return request;
   }
 
@@ -81,22 +83,30 @@ export class OwnRequests {
     first.sentMs = undefined;
     if (second !== undefined) second.sentMs = nowMs;
     const { length } = first.request.wire;
-    if (tookMs > this.#transferMs) this.#targetBytes = (length * this.#transferMs) / tookMs;
+    if (tookMs > this.#transferMs) this.#setTarget((length * this.#transferMs) / tookMs);
     else if (tookMs < this.#transferMs / 2)
-      this.#targetBytes = Math.max(this.#targetBytes, 2 * length);
-    this.#targetBytes = Math.min(
-      limits.payloadBytesMax,
-      Math.max(targetBytesMin, this.#targetBytes),
-    );
+      this.#setTarget(Math.max(this.#targetBytes, 2 * length));
+  }
+
+  #setTarget(bytes: number): void {
+    this.#targetBytes = Math.min(limits.payloadBytesMax, Math.max(targetBytesMin, bytes));
+  }
+
+  /** A faulty peer can report a request that it never votes for. It cannot shorten the time until that is ordered. */
+  #shrinkIfLate({ request, createdMs }: Pending, nowMs: number): void {
+    const lateness = (nowMs - createdMs) / (window * this.#transferMs);
+    if (lateness > 1 && isLarge(request))
+      this.#setTarget(Math.min(this.#targetBytes, request.wire.length / lateness));
   }
 
   /** Takes an ordered request of any writer. Returns the tickets of this host's submissions in it. */
-  onOrdered({ author, number, digest }: Request): readonly number[] {
+  onOrdered({ author, number, digest }: Request, nowMs: number): readonly number[] {
     const pending = author === this.#context.self ? this.#pending.shift() : undefined;
     if (pending === undefined) return [];
     assert(pending.request.number === number, "a writer's requests are ordered by their numbers");
     if (pending.request.digest === digest) {
       this.#ordered++;
+      this.#shrinkIfLate(pending, nowMs);
       return pending.submissions.map(({ ticket }) => ticket);
     }
     // A request from before a restart has taken the number, so this one can never be ordered.

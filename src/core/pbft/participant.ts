@@ -78,7 +78,7 @@ export class PbftParticipant implements Consensus {
   #hasLeft: boolean;
 
   constructor(config: PbftConfig, parts: ParticipantParts) {
-    const { author: self, sign, verifier, guard, onItsWayMs = () => 0 } = parts;
+    const { author: self, sign, verifier, guard, onItsWayMs = () => 0, checksOf = () => 0 } = parts;
     const leaderTimeoutMs = Math.max(leaderTimeoutMsMin, parts.pacing.leaderTimeoutMs);
     const pacing = { ...parts.pacing, leaderTimeoutMs };
     const nonce = defined(parts.nonce, "the host has drawn a nonce");
@@ -94,6 +94,7 @@ export class PbftParticipant implements Consensus {
       ...deps,
       nonce,
       onItsWayMs,
+      checksOf,
       sendStatus: (peer) => this.#sendStatus(peer),
     });
     this.#voter = new Voter(restored.state, {
@@ -195,7 +196,6 @@ export class PbftParticipant implements Consensus {
         this.#convicted = input.corrupt;
         return;
       case "throttle":
-        this.#requests.backPressure.isLagging = input.isLagging ?? input.pace !== "full";
         this.#isBacklogged = input.isBacklogged === true;
         return;
       case "leave":

@@ -136,8 +136,6 @@ export class Voter {
     const next = Math.max(roundEnteredBy(config.f + 1, this.#received), isOver ? round + 1 : 0);
     if (next <= round) return;
     this.#timer.onFailed(this.leader);
-    if (this.leader === this.#deps.self && this.#state.prepare !== undefined)
-      this.#deps.requests.backPressure.onRefused(outbox.nowMs);
     this.#take(changeRound(this.#state, next, this.#deps));
   }
 
@@ -187,7 +185,7 @@ export class Voter {
 
   get #orderable(): readonly Request[] {
     const { requests } = this.#deps;
-    return requests.available.filter((request) => requests.isReady(request, "name"));
+    return requests.available.filter((request) => requests.isReady(request));
   }
 
   get #clocks(): ClockRange {
@@ -253,7 +251,7 @@ export class Voter {
         lastMs: last.tsMs,
         timeoutMs: this.#timer.timeoutMs(round),
       }) &&
-      (round > 0 || header.parts.every((part) => this.#deps.requests.isReady(part, "accept")))
+      (round > 0 || header.parts.every((part) => this.#deps.requests.isReady(part)))
     );
   }
 

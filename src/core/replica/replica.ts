@@ -59,10 +59,6 @@ export class Replica {
     return this.#executor.backlog;
   }
 
-  get isLagging(): boolean {
-    return this.#uncertified.isLagging;
-  }
-
   /** How fast ordering may go, so that a quorum's execution keeps up. */
   get pace(): Pace {
     if (!this.#uncertified.isExcessive) return "full";

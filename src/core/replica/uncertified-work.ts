@@ -1,10 +1,13 @@
-import { type AcceptedBatch, messageCount, segmentBytes } from "../consensus/index.ts";
+import {
+  type AcceptedBatch,
+  messageCount,
+  type Segment,
+  segmentBytes,
+} from "../consensus/index.ts";
 import { messageKinds } from "../mirror/index.ts";
 
 /** The work above which writers slow down, in signature checks: one or two seconds. */
 const workMax = 16_384;
-/** The work that delays a publish noticeably, since that passes the backlog twice. */
-const laggingWork = 2048;
 /** A message may ask for one signature check with this many bytes. */
 const bytesPerCheck = 128;
 
@@ -25,12 +28,8 @@ export class UncertifiedWork {
     return this.#total > workMax;
   }
 
-  get isLagging(): boolean {
-    return this.#total > laggingWork;
-  }
-
   onAccepted(batch: AcceptedBatch): void {
-    const work = workOf(batch);
+    const work = checksOf(batch.payloads.flatMap(({ segments }) => segments));
     if (work === 0) return;
     this.#batches.push({ index: batch.index, work });
     this.#total += work;
@@ -64,15 +63,15 @@ export class UncertifiedWork {
   }
 }
 
-function workOf({ payloads }: AcceptedBatch): number {
+/** Estimates the signature checks that executing some segments may cost. */
+export function checksOf(segments: readonly Segment[]): number {
   let work = 0;
-  for (const { segments } of payloads)
-    for (const segment of segments) {
-      if (segment.kind === messageKinds.application) continue;
-      work += messageCount(segment);
-      // A client's record has one signature, whatever its length.
-      if (segment.kind !== messageKinds.append)
-        work += Math.floor(segmentBytes(segment) / bytesPerCheck);
-    }
+  for (const segment of segments) {
+    if (segment.kind === messageKinds.application) continue;
+    work += messageCount(segment);
+    // A client's record has one signature, whatever its length.
+    if (segment.kind !== messageKinds.append)
+      work += Math.floor(segmentBytes(segment) / bytesPerCheck);
+  }
   return work;
 }

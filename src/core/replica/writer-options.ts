@@ -6,6 +6,7 @@ import type { Signer, Verifier } from "../crypto/index.ts";
 import type { MirrorView } from "../mirror/index.ts";
 import type { DetectorChoice } from "../opinion/index.ts";
 import type { HostRecovery } from "./recovery.ts";
+import { checksOf } from "./uncertified-work.ts";
 
 export interface WriterOptions {
   readonly network: Network;
@@ -57,6 +58,7 @@ export function createConsensus(options: WriterOptions, spreading: FrameRelay): 
     rules: recovery.state,
     attestsTime: hasRule("attestedTime", recovery.state),
     logsCertificates: hasRule("loggedCertificates", recovery.state),
+    checksOf,
     onItsWayMs: (from) => spreading.inTransitMs(from),
   });
 }

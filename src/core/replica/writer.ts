@@ -53,7 +53,7 @@ export class WriterHost {
   /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
-  #throttle = { pace: "full" as Pace, isLagging: false, isBacklogged: false };
+  #throttle = { pace: "full" as Pace, isBacklogged: false };
   /** The time of the step in progress. */
   #nowMs = 0;
   #step = new StepBuilder<HostRecord, WriterEffect>();
@@ -445,12 +445,11 @@ export class WriterHost {
   }
 
   #updateThrottle(nowMs: number): void {
-    const { pace, isLagging } = this.#replica;
+    const { pace } = this.#replica;
     const { isBacklogged } = this.#outstanding;
     const last = this.#throttle;
-    if (pace === last.pace && isLagging === last.isLagging && isBacklogged === last.isBacklogged)
-      return;
-    this.#throttle = { pace, isLagging, isBacklogged };
+    if (pace === last.pace && isBacklogged === last.isBacklogged) return;
+    this.#throttle = { pace, isBacklogged };
     this.#stepConsensus({ type: "throttle", ...this.#throttle }, nowMs);
   }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createSignatures, nonceOf } from "../../../sim/index.ts";
 import { Author, Digest } from "../../../src/core/base/index.ts";
-import { type ConsensusInput, segmentOf } from "../../../src/core/consensus/index.ts";
+import { type ConsensusInput, type Segment, segmentOf } from "../../../src/core/consensus/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import {
   configOf,
@@ -35,6 +35,9 @@ const config = configOf({ ...epoch, f: 1, quorum: 3, genesisDigest: protocol.gen
 const genesis = genesisHeader(config);
 const as = (i: number) => ({ config, self: Author(i), sign: signer(`w${i}`).sign });
 
+const checksOf = ([segment]: readonly Segment[]): number =>
+  segment?.kind === 1 ? segment.data.length : 0;
+
 /** Writer 0 leads round 0 of height 1, and writer 1 the next round or height. */
 class Subject {
   readonly sent: PbftMessage[] = [];
@@ -48,7 +51,7 @@ class Subject {
   constructor(self: number, linked = [0, 1, 2, 3]) {
     const rest = { records: [], guard: 0, maySign: true, hasLeft: false, seed: 0 };
     const { self: author, sign } = as(self);
-    const parts = { author, sign, verifier, pacing, nonce: nonceOf("subject"), ...rest };
+    const parts = { author, sign, verifier, pacing, nonce: nonceOf("subject"), checksOf, ...rest };
     this.consensus = protocol.participant(parts);
     this.step({ type: "start" });
     for (const peer of linked.filter((one) => one !== self)) {
@@ -229,11 +232,10 @@ test("a leader names a large request only once a quorum has it", () => {
   assert.equal(leader.count("proposal"), 1);
 });
 
-test("while execution lags, a request waits for the checks of its writer's previous one", () => {
+test("a request waits for the checks of its writer's previous one, beyond a burst of 1024", () => {
   const writer = new Subject(3);
-  const last = writer.propose([writer.request(2, { kind: 1, bytes: 12_800 })]);
+  const last = writer.propose([writer.request(2, { kind: 1, bytes: 1224 })]);
   writer.vote("commit", last, [0, 1, 2]);
-  writer.step({ type: "throttle", pace: "slow" });
   writer.propose([writer.request(2, { number: 2 })], { last });
   writer.wait(90);
   assert.equal(writer.count("prepare"), 1);

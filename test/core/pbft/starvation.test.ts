@@ -60,3 +60,16 @@ test("submissions that follow each other share a batch, while earlier ones wait 
   await net.run(30_000);
   assert.deepEqual(writer.host?.outstanding, []);
 });
+
+for (const n of [4, 7])
+  test(`the slowest of ${n} writers keeps up, although the faulty ones make a quorum without it`, async () => {
+    const net = await start(n, 0, 1);
+    const slow = net.writers.at(-1) ?? assert.fail();
+    // That is 0.4 ms for each message.
+    slow.sliceMs = 40;
+    for (const writer of net.writers.slice(0, Math.floor((n - 1) / 3)))
+      for (let i = 0; i < 1000; i++) writer.push({ type: "submit", ticket: 0, segment: costly });
+    await net.run(20_000);
+    assert.ok(slow.accepted.length > 15);
+    assert.ok((slow.host?.vitals.backlog ?? Number.NaN) <= 3);
+  });

@@ -1,0 +1,32 @@
+import type { Author } from "../base/index.ts";
+
+/** The signature checks that f writers together can order in a second. A small host needs about a third of a core for them. */
+const checksPerSecond = 2000;
+/** The checks that a writer can save up while it is idle. */
+const burstChecks = 1024;
+
+/**
+ * Limits the work that each writer can order. A request is ordered far faster than it is executed, and a quorum that keeps
+ * up may include the faulty writers. So the limit depends on nobody's lag.
+ */
+export class RateLimit {
+  readonly #msPerCheck: number;
+  /** Bound: one per writer. */
+  readonly #paidUntilMs = new Map<Author, number>();
+
+  constructor(f: number) {
+    this.#msPerCheck = (1000 * f) / checksPerSecond;
+  }
+
+  /** No debt outlasts the next request, so a host that has caught up does not keep others waiting. */
+  onOrdered(author: Author, checks: number, nowMs: number): void {
+    const savedMs = nowMs - burstChecks * this.#msPerCheck;
+    const fromMs = Math.min(nowMs, Math.max(savedMs, this.readyMs(author)));
+    this.#paidUntilMs.set(author, fromMs + checks * this.#msPerCheck);
+  }
+
+  /** From when this host names a writer's next request, or accepts a header that does. */
+  readyMs(author: Author): number {
+    return this.#paidUntilMs.get(author) ?? Number.NEGATIVE_INFINITY;
+  }
+}
