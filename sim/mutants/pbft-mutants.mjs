@@ -205,12 +205,7 @@ export const pbftMutants = [
     ".length >= 0",
     "dissemination",
   ),
-  scripted(
-    "a writer orders checks at any rate",
-    "checks * this.#msPerCheck",
-    "0",
-    "rate-limit",
-  ),
+  scripted("a writer orders checks at any rate", "checks * this.#msPerCheck", "0", "rate-limit"),
   scripted(
     "two votes in a round do not convict",
     "second.round === round && second.digest !== digest",

@@ -137,7 +137,7 @@ describe("serving files of a tree over HTTP", () => {
     }
   });
 
-  test("a packument is parsed once for all heights and all spellings of them", async () => {
+  test("a packument is scanned once for all heights and all spellings of them", async () => {
     for (const pin of ["", "/@17", "/@017", "/@3", "/@1970-01-01"]) {
       const headers = { accept: "application/json", host: "mirror" };
       const { body } = await server.inject({ url: `${pin}/t/p`, headers });

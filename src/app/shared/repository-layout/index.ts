@@ -18,6 +18,7 @@ export {
   newestOf,
   parseLeniently,
   pointTarballs,
+  tarballName,
   tarballsIn,
   withoutFiles,
 } from "./served-indices.ts";

@@ -17,9 +17,13 @@ export function parseLeniently(text: string): Json {
   }
 }
 
+/** The file name in the URL of a tarball. */
+export function tarballName(url: unknown): string | undefined {
+  return typeof url === "string" ? url.slice(url.lastIndexOf("/") + 1) : undefined;
+}
+
 function tarballOf(manifest: unknown): string | undefined {
-  const { tarball } = asObject(asObject(manifest)["dist"]);
-  return typeof tarball === "string" ? tarball.slice(tarball.lastIndexOf("/") + 1) : undefined;
+  return tarballName(asObject(asObject(manifest)["dist"])["tarball"]);
 }
 
 /** The file names in a packument. */

@@ -1,6 +1,5 @@
-import { randomBytes } from "node:crypto";
 import type { FastifyReply, FastifyRequest } from "fastify";
-import { type Digest, fromHex, toBase64 } from "../../../../core/base/index.ts";
+import { type Digest, fromHex, type Steps, toBase64 } from "../../../../core/base/index.ts";
 import { sha256, sha256Text } from "../../../../core/crypto/index.ts";
 import type { DirectoryStore } from "../../../../core/mirror/index.ts";
 import { FairLimiter, runInSlices } from "../../../shared/async/index.ts";
@@ -8,12 +7,13 @@ import { readAll } from "../../../shared/http/index.ts";
 import {
   parseLeniently,
   pointTarballs,
-  tarballsIn,
+  tarballName,
   withoutFiles,
 } from "../../../shared/repository-layout/index.ts";
 import { clientOf, waitForFairShare } from "../limits/fair-share.ts";
 import { baseUrlFor } from "../references.ts";
 import { isFresh } from "./preconditions.ts";
+import { findingTarballUrls, type Span, stringAt } from "./tarball-urls.ts";
 import type { TreeHost } from "./tree-host.ts";
 import { readerFor } from "./tree-host.ts";
 
@@ -73,10 +73,10 @@ export async function sendRewritten(
     !host.blobs.has(file.digest)
   )
     return false;
-  const read = async (): Promise<string | undefined> => {
+  const read = async (): Promise<Buffer | undefined> => {
     try {
       const pieces = readerFor(host, file.leaf).stream(file.digest, 0, file.size);
-      return (await readAll(pieces, file.size, base)).toString();
+      return await readAll(pieces, file.size, base);
     } catch (error) {
       // A host then tries to send the stored file, and reports the error. On a proxy, that read might succeed.
       if (host.fetchNode !== undefined) throw error;
@@ -84,7 +84,7 @@ export async function sendRewritten(
     }
   };
   const directory = `${base}${file.directory}`;
-  const text =
+  const bytes =
     file.view !== "cargo-config"
       ? await packuments.fill(file, directory, {
           directories: host.archive.directories,
@@ -92,8 +92,7 @@ export async function sendRewritten(
           request,
         })
       : await rewriteCargoConfig(file, directory, read);
-  if (text === undefined) return false;
-  const bytes = Buffer.from(text);
+  if (bytes === undefined) return false;
   const digest = sha256(bytes);
   const etag = `"${digest}"`;
   reply
@@ -108,95 +107,117 @@ export async function sendRewritten(
   return true;
 }
 
-/** Stands for the URL of the directory in a template. It is random, so no stored file contains it. */
-const placeholder = `smalti-${randomBytes(16).toString("hex")}`;
-/** Limit on the characters of all cached templates. */
-const cachedLengthMax = 64 * 1024 * 1024;
-/** Overhead of a cached template, in characters. */
-const entryLength = 1024;
+/** Limit on the memory of all cached templates, bytes. */
+const cachedBytesMax = 64 * 1024 * 1024;
+/** Overhead of a cached template, and of each of its URLs, bytes. */
+const overheadBytes = { template: 1024, url: 160 };
+/** The URL of the directory can be long, and is inserted for each version. */
+const filledBytesMax = 1.5 * rewriteBytesMax;
 
 /** Where a packument and the names of its tarballs are read, and for which request. */
 interface Source {
   readonly request: FastifyRequest;
   readonly directories: DirectoryStore;
-  readonly read: () => Promise<string | undefined>;
+  readonly read: () => Promise<Buffer | undefined>;
+}
+
+/** An index, and its URLs that must point to the file `name` in the directory `-`. */
+interface Template {
+  readonly json: Buffer;
+  readonly urls: readonly (Span & { readonly name: string })[];
 }
 
 /**
- * Caches packuments with a placeholder for the URL of their directory. They are kept by content, so a packument is
- * parsed once for all heights, spellings of a URL, and names of this host.
+ * Caches packuments with the places of their URLs. They are kept by content, so a packument is scanned once for all
+ * heights, spellings of a URL, and names of this host.
  */
 class Packuments {
   /**
-   * `undefined` for a file that is not a packument. Bound: cleared when the finished templates exceed `cachedLengthMax`
-   * (64 Mi characters); one unfinished template per waiting request.
+   * `undefined` for a file that is not a packument. Bound: cleared when the finished templates exceed `cachedBytesMax`
+   * (64 MiB); one unfinished template per waiting request.
    */
-  readonly #templates = new Map<string, Promise<string | undefined>>();
-  /** One at a time, because parsing takes many times the memory of the file. */
+  readonly #templates = new Map<string, Promise<Template | undefined>>();
+  /** One at a time, because each holds a whole file. */
   readonly #limiter = new FairLimiter(1);
-  #length = 0;
+  #bytes = 0;
 
-  async fill(file: RewrittenFile, directory: string, source: Source): Promise<string | undefined> {
+  async fill(file: RewrittenFile, directory: string, source: Source): Promise<Buffer | undefined> {
     const key = `${file.digest} ${file.view} ${file.tarballs} ${sha256Text(file.withdrawn.join("/"))}`;
     const template = await (this.#templates.get(key) ?? this.#build(key, file, source));
     // All requests that waited for the template would otherwise fill it in at once.
     await waitForFairShare(source.request);
-    return template?.replaceAll(placeholder, () => directory);
+    return template && fillTemplate(template, directory);
   }
 
-  #build(key: string, file: RewrittenFile, source: Source): Promise<string | undefined> {
+  #build(key: string, file: RewrittenFile, source: Source): Promise<Template | undefined> {
     const template = this.#limiter.run(clientOf(source.request), async () => {
       const stored = await source.read();
-      if (stored !== undefined && file.view === "python-page")
-        return withoutFiles(stored, new Set(file.withdrawn));
-      if (stored !== undefined) return rewritePackument(stored, source.directories, file);
-      this.#templates.delete(key);
-      return undefined;
+      if (stored === undefined) return void this.#templates.delete(key);
+      if (file.view !== "python-page")
+        return runInSlices(makingTemplate(withoutVersions(stored, file), source.directories, file));
+      const page = withoutFiles(stored.toString(), new Set(file.withdrawn));
+      return { json: Buffer.from(page), urls: [] };
     });
     this.#templates.set(key, template);
     template.then(
-      (text) => this.#accountFor(key, text),
+      (made) => this.#accountFor(key, made),
       // A directory node may have to be fetched first. The request that awaits this result does so and retries.
       () => this.#templates.delete(key),
     );
     return template;
   }
 
-  #accountFor(key: string, text: string | undefined): void {
+  #accountFor(key: string, template: Template | undefined): void {
     if (!this.#templates.has(key)) return;
-    this.#length += (text?.length ?? 0) + entryLength;
-    if (this.#length <= cachedLengthMax) return;
+    const { json = [], urls = [] } = template ?? {};
+    this.#bytes += overheadBytes.template + json.length + overheadBytes.url * urls.length;
+    if (this.#bytes <= cachedBytesMax) return;
     this.#templates.clear();
-    this.#length = 0;
+    this.#bytes = 0;
   }
 }
 
 const packuments = new Packuments();
 
-/**
- * Points the URLs of tarballs to this host if `tarballs` has them. Returns `undefined` if the text is not a packument.
- * Throws MissingNodeError.
- */
-async function rewritePackument(
-  text: string,
+function withoutVersions(json: Buffer, { withdrawn }: RewrittenFile): Buffer {
+  if (withdrawn.length === 0) return json;
+  const [packument, omitted] = [parseLeniently(json.toString()), new Set(withdrawn)];
+  pointTarballs(packument, (name) => (omitted.has(name) ? "omit" : undefined));
+  return Buffer.from(JSON.stringify(packument));
+}
+
+/** Finds the URLs of the tarballs that `tarballs` has. Returns `undefined` for no packument. Throws MissingNodeError. */
+function* makingTemplate(
+  json: Buffer,
   directories: DirectoryStore,
-  { tarballs, withdrawn }: RewrittenFile,
-): Promise<string | undefined> {
-  const packument = parseLeniently(text);
-  const { versions } = packument;
-  if (typeof versions !== "object" || versions === null) return undefined;
+  { tarballs }: RewrittenFile,
+): Steps<Template | undefined> {
+  const spans = yield* findingTarballUrls(json);
+  if (spans === undefined) return undefined;
+  const urls: Template["urls"][number][] = [];
+  for (const span of spans) {
+    yield 1;
+    const name = tarballName(stringAt(json, span));
+    if (name !== undefined) urls.push({ ...span, name });
+  }
   const local = new Set<string>();
-  await runInSlices(
-    directories.finding(tarballs, tarballsIn(packument), ({ name, entry }) => {
-      if (entry.kind === "file") local.add(name);
-    }),
-  );
-  const omitted = new Set(withdrawn);
-  pointTarballs(packument, (name) => {
-    if (omitted.has(name)) return "omit";
-    return local.has(name) ? `${placeholder}-/${encodeURIComponent(name)}` : undefined;
+  const names = urls.map(({ name }) => name);
+  yield* directories.finding(tarballs, names, ({ name, entry }) => {
+    if (entry.kind === "file") local.add(name);
   });
-  return JSON.stringify(packument);
+  return { json, urls: urls.filter(({ name }) => local.has(name)) };
+}
+
+function fillTemplate({ json, urls }: Template, directory: string): Buffer | undefined {
+  if (json.length + urls.length * directory.length > filledBytesMax) return undefined;
+  const prefix = Buffer.from(JSON.stringify(`${directory}-/`).slice(0, -1));
+  let from = 0;
+  const pieces = urls.flatMap(({ start, end, name }) => {
+    const before = json.subarray(from, start);
+    from = end;
+    return [before, prefix, Buffer.from(`${encodeURIComponent(name)}"`)];
+  });
+  return Buffer.concat([...pieces, json.subarray(from)]);
 }
 
 const configBytesMax = 64 * 1024;
@@ -206,12 +227,13 @@ async function rewriteCargoConfig(
   { size }: RewrittenFile,
   directory: string,
   read: Source["read"],
-): Promise<string | undefined> {
+): Promise<Buffer | undefined> {
   const stored = size <= configBytesMax ? await read() : undefined;
-  const json: { readonly dl?: unknown } = stored === undefined ? {} : parseLeniently(stored);
+  const json: { readonly dl?: unknown } =
+    stored === undefined ? {} : parseLeniently(stored.toString());
   const { dl } = json;
   if (typeof dl !== "string" || !/^\.{0,2}\//.test(dl)) return undefined;
   // Cargo's own placeholders, such as `{crate}`, must stay unescaped.
   const url = new URL(dl, directory).href.replaceAll("%7B", "{").replaceAll("%7D", "}");
-  return JSON.stringify({ ...json, dl: url });
+  return Buffer.from(JSON.stringify({ ...json, dl: url }));
 }

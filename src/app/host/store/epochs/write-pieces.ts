@@ -120,6 +120,10 @@ class PieceWriter implements WrittenPieces {
     for (let byte = 0; byte < 256; byte++) {
       const prefix = `${space}/${byte.toString(16).padStart(2, "0")}`;
       const held = await selected.read(prefix);
+      if (space === keySpaces.node) {
+        await this.#writeNodes(prefix, held);
+        continue;
+      }
       await this.#sortOut(prefix, held, state);
       await this.#add(
         [...held].sort(([a], [b]) => (a < b ? -1 : 1)),
@@ -128,11 +132,21 @@ class PieceWriter implements WrittenPieces {
     }
   }
 
+  /** A publisher can give all its nodes one prefix, so they are streamed. The store has them in order. */
+  async #writeNodes(prefix: string, held: ReadonlyMap<string, unknown>): Promise<void> {
+    for (const entry of this.#source.entries.range({ start: prefix, end: `${prefix}~` })) {
+      const list = held.has(entry[0]) ? "pieces" : "history";
+      const piece = this.#cutters[list].add(entry);
+      if (piece !== undefined) await this.#put(list, piece);
+      if (this.#isPauseDue()) await this.#pause();
+    }
+  }
+
   /** Completes `held` from the stored entries with a prefix, and writes the other ones as history. */
   async #sortOut(prefix: string, held: Map<string, Uint8Array>, state: MirrorState): Promise<void> {
     for (const entry of this.#source.entries.range({ start: prefix, end: `${prefix}~` })) {
       const [key, value] = entry;
-      if (held.get(key)?.length === 0 || isAlwaysHeld(entry, state)) held.set(key, value);
+      if (isAlwaysHeld(entry, state)) held.set(key, value);
       const piece = held.has(key) ? undefined : this.#cutters.history.add(entry);
       if (piece !== undefined) await this.#put("history", piece);
       if (this.#isPauseDue()) await this.#pause();
