@@ -65,6 +65,9 @@ const clockNumbersMin = 2 ** 48;
 /** How far a client's clock may be ahead of order time, milliseconds. */
 const aheadMs = 1000;
 
+/** The list and its six fields. Writers are charged one signature check for a record, so it must not cost more. */
+const appendItemsMax = 7;
+
 const appendShape: Shape<AppendRecord> = (value, what) => {
   const [group, client, sequence, lengths, data, chained] = fields(5, 1)(value, what);
   require(chained === undefined || chained === 1, `${what}.chained is 1 or absent`);
@@ -95,6 +98,7 @@ export function readAppend(
   const signed = readSigned(wire, {
     kind: "append",
     shape: appendShape,
+    itemsMax: appendItemsMax,
     groups: new Set([group]),
     verifier,
     signerKey: ({ client }) => client,
@@ -113,7 +117,7 @@ export function appendIdOf(wire: Uint8Array): Digest | undefined {
 
 /** Decodes an executed record. Its signature was verified during execution. */
 export function appendOf(wire: Uint8Array): AppendRecord | undefined {
-  const record = readUnverified(wire, "append", appendShape);
+  const record = readUnverified(wire, "append", appendShape, appendItemsMax);
   return record.ok ? record.value : undefined;
 }
 

@@ -47,7 +47,10 @@ const exemptions: Readonly<Record<string, Exemption>> = {
     reason: "only a bug writes such an entry",
     neverRun: ["notReplicated"],
   },
-  "mirror/tree/directory": { reason: outside, neverRun: ["subtrie", "joined", "nth"] },
+  "mirror/tree/directory": {
+    reason: outside,
+    neverRun: ["subtrie", "joined", "nth", "onSearched"],
+  },
   "mirror/tree/directory-node": {
     reason: "only a damaged store lacks a node",
     neverRun: ["MissingNodeError"],
@@ -55,7 +58,7 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   },
   "mirror/tree/encoded-changes": { reason: outside, neverRun: ["get memoryBytes"], percentMin: 75 },
   "mirror/update/commit-budget": { reason: unreleased, neverRun: ["refundChanges"] },
-  "mirror/update/metered-nodes": { reason: unreleased, percentMin: 55 },
+  "mirror/update/metered-nodes": { reason: unreleased, neverRun: ["costOf"], percentMin: 55 },
   "mirror/update/update-checks": { reason: unreleased, neverRun: ["onUnused"] },
   "mirror/update/pending-updates": {
     reason: "only a bug makes the execution of an update throw",

@@ -1,10 +1,12 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { planOf, World } from "../../../sim/index.ts";
+import { createSignatures, planOf, World } from "../../../sim/index.ts";
 import { Author, limits } from "../../../src/core/base/index.ts";
+import { encode } from "../../../src/core/codec/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
-import { messageKinds, signUpdate } from "../../../src/core/mirror/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { messageKinds, readAppend, signUpdate } from "../../../src/core/mirror/index.ts";
 import { type HostInput, initialState, WriterHost } from "../../../src/core/replica/index.ts";
 
 const { network, signatures } = new World(planOf(1, { n: 1 }));
@@ -95,4 +97,13 @@ test("a writer orders one block a second while a long backlog waits for other ho
 
 test("application messages cost execution nothing, and cause no back-pressure", () => {
   assert.equal(new SlowHost().flood(60, messageKinds.application), 60);
+});
+
+test("a client's record counts as one check, so its decoding stops after a few items", () => {
+  const nested = encode(Array(20_000).fill([[]]));
+  const { verifier } = createSignatures(false);
+  for (const wire of [nested, encode([nested, new Uint8Array(64)])]) {
+    const read = readAppend(wire, sha256(wire), verifier);
+    assert.equal(read.ok || read.error.code, "TOO_MANY_ITEMS");
+  }
 });

@@ -46,24 +46,31 @@ const envelopeShape: Shape<{ body: Uint8Array; signature: Uint8Array }> = (value
   };
 };
 
+/** Decoding stops after its three items. A message can have 65 000, which take as long as 400 signature checks. */
+function readEnvelope(wire: Uint8Array, kind: Kind): Result<ReturnType<typeof envelopeShape>> {
+  return read(wire, envelopeShape, kind, 3);
+}
+
 /**
  * Reads an untrusted signed record and verifies its signature. `groups` are the groups whose records are accepted;
- * `undefined` accepts all. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
+ * `undefined` accepts all. Error codes: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS, WRONG_GROUP, BAD_SIGNATURE.
  */
 export function readSigned<T extends { readonly group: Digest }>(
   wire: Uint8Array,
   options: {
     readonly kind: Kind;
     readonly shape: Shape<T>;
+    /** The most encoded items that `shape` accepts, if they are few. */
+    readonly itemsMax?: number;
     readonly groups: ReadonlySet<Digest> | undefined;
     readonly verifier: Verifier;
     readonly signerKey: (record: T) => PublicKey;
   },
 ): Result<Signed<T>> {
-  const envelope = read(wire, envelopeShape, options.kind);
+  const envelope = readEnvelope(wire, options.kind);
   if (!envelope.ok) return envelope;
   const { body, signature } = envelope.value;
-  const record = read(body, options.shape, options.kind);
+  const record = read(body, options.shape, options.kind, options.itemsMax);
   if (!record.ok) return record;
   if (options.groups?.has(record.value.group) === false)
     return fail("WRONG_GROUP", "the record is for another network");
@@ -81,15 +88,20 @@ export function readSigned<T extends { readonly group: Digest }>(
 }
 
 /** Reads the record in an envelope. Its signature is not verified. */
-export function readUnverified<T>(wire: Uint8Array, kind: Kind, shape: Shape<T>): Result<T> {
-  const envelope = read(wire, envelopeShape, kind);
-  return envelope.ok ? read(envelope.value.body, shape, kind) : envelope;
+export function readUnverified<T>(
+  wire: Uint8Array,
+  kind: Kind,
+  shape: Shape<T>,
+  itemsMax?: number,
+): Result<T> {
+  const envelope = readEnvelope(wire, kind);
+  return envelope.ok ? read(envelope.value.body, shape, kind, itemsMax) : envelope;
 }
 
 /**
  * Returns the id of the record in an envelope; `undefined` if the envelope is malformed. Its signature is not verified.
  */
 export function recordId(wire: Uint8Array, kind: Kind): Digest | undefined {
-  const envelope = read(wire, envelopeShape, kind);
+  const envelope = readEnvelope(wire, kind);
   return envelope.ok ? taggedDigest(kind, envelope.value.body) : undefined;
 }
