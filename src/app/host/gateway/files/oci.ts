@@ -1,6 +1,8 @@
 import type { FastifyReply } from "fastify";
-import type { Digest } from "../../../../core/base/index.ts";
-import { codeOf } from "../../../../core/base/index.ts";
+import { BoundedMap, type Digest } from "../../../../core/base/index.ts";
+import { FairLimiter } from "../../../shared/async/index.ts";
+import { readAll } from "../../../shared/http/index.ts";
+import { parseLeniently } from "../../../shared/repository-layout/index.ts";
 import type { Refusal } from "../refuse.ts";
 import type { TreeHost } from "./tree-host.ts";
 import { readerFor } from "./tree-host.ts";
@@ -8,6 +10,11 @@ import { readerFor } from "./tree-host.ts";
 /** Largest manifest that is read, in bytes. Registries need not accept larger ones (OCI distribution specification). */
 const manifestBytesMax = 4 * 1024 * 1024;
 const mediaType = /^application\/[a-z0-9.+-]{1,100}$/;
+
+interface Manifest {
+  readonly digest: Digest;
+  readonly size: number;
+}
 
 /** The tree that OCI clients use as a registry. */
 export const ociTree = "v2";
@@ -64,22 +71,37 @@ function refersToDocker(manifest: object): boolean {
   return typeof type === "string" && type.startsWith("application/vnd.docker.");
 }
 
+/** A manifest's digest → its media type. Many tags can name one manifest. */
+const knownTypes = new BoundedMap<Digest, string | undefined>(4096, "oldest");
+/** Each task holds a whole manifest. */
+const reading = new FairLimiter(4);
+
 /** Returns the headers by which OCI clients recognise a manifest: its digest, and the media type in it. */
 export async function manifestHeaders(
   host: TreeHost,
-  file: { readonly digest: Digest; readonly size: number },
+  file: Manifest,
+  client: string,
 ): Promise<Readonly<Record<string, string>>> {
   const { digest, size } = file;
   const digestHeader = { "docker-content-digest": `sha256:${digest}` };
   if (size > manifestBytesMax || !host.blobs.has(digest)) return digestHeader;
+  const type = knownTypes.has(digest)
+    ? knownTypes.get(digest)
+    : await reading.run(client, () => readType(host, file));
+  return type === undefined ? digestHeader : { ...digestHeader, "content-type": type };
+}
+
+async function readType(host: TreeHost, file: Manifest): Promise<string | undefined> {
+  const { digest, size } = file;
+  if (knownTypes.has(digest)) return knownTypes.get(digest);
   try {
-    const pieces: Uint8Array[] = [];
-    for await (const piece of readerFor(host, file).stream(digest, 0, size)) pieces.push(piece);
-    const type = manifestType(JSON.parse(Buffer.concat(pieces).toString()) as object);
-    return type === undefined ? digestHeader : { ...digestHeader, "content-type": type };
+    const json = await readAll(readerFor(host, file).stream(digest, 0, size), size, "manifest");
+    const type = manifestType(parseLeniently(json.toString()));
+    knownTypes.set(digest, type);
+    return type;
   } catch (error) {
     // A host reports a read error when it sends the bytes. On a proxy, that read might succeed.
-    if (host.fetchNode !== undefined && codeOf(error) !== "") throw error;
-    return digestHeader;
+    if (host.fetchNode !== undefined) throw error;
+    return undefined;
   }
 }

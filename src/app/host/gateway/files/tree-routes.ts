@@ -261,7 +261,9 @@ async function serveFile(
   const vary = reply.getHeader("vary");
   const negotiated = typeof vary === "string" ? { vary } : {};
   const isOci = location.tree === ociTree;
-  const oci = isManifest(location.tree, location.names) ? await manifestHeaders(host, file) : {};
+  const oci = isManifest(location.tree, location.names)
+    ? await manifestHeaders(host, file, clientOf(context.request))
+    : {};
   const times = timeHeaders(location, context);
   const headers = {
     ...fileHeaders(host, location, file),
