@@ -50,7 +50,7 @@ export { refound } from "./epochs/epoch-refound.ts";
 export { type EpochOutcome, runEpochs } from "./epochs/epoch-run.ts";
 export { EpochWorld } from "./epochs/epoch-world.ts";
 export { exploreAgreement } from "./explorer/explore-agreement.ts";
-export { exploreLatency } from "./explorer/explore-latency.ts";
+export { exploreLatency, exploreOutage } from "./explorer/explore-latency.ts";
 export { exploreRandomly } from "./explorer/explore-randomly.ts";
 export { SimBlobStore } from "./kernel/blob-store.ts";
 export { committeeChecks, epochChecks, registerChecks } from "./kernel/checks.ts";

@@ -5,7 +5,7 @@ import { configOf, pbft } from "../../src/core/pbft/index.ts";
 import { createSignatures } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { BareWriter, type Surroundings } from "./bare-writer.ts";
-import { SlowDown } from "./slow-down.ts";
+import { type Delayed, SlowDown } from "./slow-down.ts";
 
 /** The times from a submission until all honest writers have ordered it, milliseconds. */
 export interface Latency {
@@ -30,6 +30,14 @@ export function exploreLatency(seed: number, writers: number): Promise<Latency> 
   return new LatencyWorld(seed, writers).run();
 }
 
+/**
+ * Cuts off one honest writer, while f writers withhold their votes and drive the others from round to round. Returns the
+ * time from its return until a submission is ordered, milliseconds.
+ */
+export function exploreOutage(seed: number, writers: number, outageMs: number): Promise<number> {
+  return new LatencyWorld(seed, writers).recover(outageMs);
+}
+
 class LatencyWorld implements Surroundings {
   readonly scheduler = new Scheduler();
   readonly signatures = createSignatures(false);
@@ -44,6 +52,7 @@ class LatencyWorld implements Surroundings {
   /** Honest writer → the number of honest submissions that it has ordered. */
   readonly #ordered = new Map<BareWriter, number>();
   #linkMs = linkMs;
+  #cutOff: BareWriter | undefined;
   #submitted = 0;
 
   constructor(seed: number, n: number) {
@@ -81,11 +90,66 @@ class LatencyWorld implements Surroundings {
     this.#slow = random.chance(0.4) ? this.#honest[0] : undefined;
   }
 
-  async run(): Promise<Latency> {
+  #start(): void {
     for (const writer of this.#writers) writer.start();
-    for (const writer of this.#writers)
-      for (const { author: peer } of this.#writers)
-        if (peer !== writer.author) writer.step({ type: "peer-up", peer });
+    for (const writer of this.#writers) this.#link(writer, "peer-up");
+  }
+
+  /** Tells a writer and each later one of their link; or each other one, if it is cut off. */
+  #link(writer: BareWriter, type: "peer-up" | "peer-down"): void {
+    for (const other of this.#writers) {
+      if (other === writer || (other.author < writer.author && writer !== this.#cutOff)) continue;
+      writer.step({ type, peer: other.author });
+      other.step({ type, peer: writer.author });
+    }
+  }
+
+  async recover(outageMs: number): Promise<number> {
+    const [away, present] = this.#honest;
+    assert(away !== undefined && present !== undefined, "several writers are honest");
+    this.#start();
+    await this.#time(1 + this.#random.below(this.#writers.length));
+    for (const tactics of this.#faulty.values()) tactics.abstain();
+    this.#cutOff = away;
+    this.#link(away, "peer-down");
+    this.#submit(present);
+    await this.#raceRounds(outageMs);
+    if (this.#random.chance(0.5)) away.start();
+    this.#link(away, "peer-up");
+    this.#cutOff = undefined;
+    return this.#awaitOrder();
+  }
+
+  /** The faulty writers announce the honest ones' round, or the next. In the end they stay in one that they lead. */
+  async #raceRounds(forMs: number): Promise<void> {
+    const { scheduler } = this;
+    const endMs = scheduler.nowMs + forMs;
+    const [lead, stayMs] = [Number(this.#random.chance(0.7)), 1500 + this.#random.below(forMs / 2)];
+    const faulty = [...this.#faulty.keys()].map(({ author }): number => author);
+    for (let announced = 0; scheduler.nowMs < endMs; ) {
+      const present = this.#honest.filter((writer) => writer !== this.#cutOff);
+      const views = present.map(({ consensus }) => consensus?.vitals.own ?? {});
+      const [{ view = 0, leader = -1 } = {}] = views.toSorted(
+        (a, b) => (a["view"] ?? 0) - (b["view"] ?? 0),
+      );
+      const stays = endMs - scheduler.nowMs < stayMs && faulty.includes(leader);
+      const round = stays ? view : view + lead;
+      if (round > announced) this.#announce(round);
+      announced = Math.max(announced, round);
+      await scheduler.run(scheduler.nowMs + 20, () => true);
+    }
+  }
+
+  #announce(round: number): void {
+    for (const to of this.#honest)
+      for (const [from, tactics] of this.#faulty) {
+        const frame = tactics.roundChange((to.consensus?.progress.lastCommit ?? 0) + 1, round);
+        this.#deliver(from, to, { frame, delayMs: 1 });
+      }
+  }
+
+  async run(): Promise<Latency> {
+    this.#start();
     for (const writer of this.#faulty.keys()) this.#flood(writer);
     if (this.#random.chance(0.4)) {
       this.#linkMs = 2000;
@@ -99,18 +163,27 @@ class LatencyWorld implements Surroundings {
 
   async #time(count: number): Promise<readonly number[]> {
     const timesMs: number[] = [];
-    const isOrdered = (): boolean =>
-      this.#honest.every((writer) => this.#ordered.get(writer) === this.#submitted);
-    while (timesMs.length < count && (timesMs.length === 0 || isOrdered())) {
+    while (timesMs.length < count && (timesMs.length === 0 || this.#isOrdered)) {
       await this.scheduler.run(this.scheduler.nowMs + this.#random.below(1000), () => true);
-      const startMs = this.scheduler.nowMs;
-      const ticket = ++this.#submitted;
-      const segment = segmentOf(0, [Buffer.from(`${ticket}`)]);
-      this.#honest[ticket % this.#honest.length]?.step({ type: "submit", ticket, segment });
-      await this.scheduler.run(startMs + giveUpMs, () => !isOrdered());
-      timesMs.push(isOrdered() ? this.scheduler.nowMs - startMs : Number.POSITIVE_INFINITY);
+      this.#submit(this.#honest[(this.#submitted + 1) % this.#honest.length]);
+      timesMs.push(await this.#awaitOrder());
     }
     return timesMs;
+  }
+
+  #submit(writer: BareWriter | undefined): void {
+    const ticket = ++this.#submitted;
+    writer?.step({ type: "submit", ticket, segment: segmentOf(0, [Buffer.from(`${ticket}`)]) });
+  }
+
+  get #isOrdered(): boolean {
+    return this.#honest.every((writer) => this.#ordered.get(writer) === this.#submitted);
+  }
+
+  async #awaitOrder(): Promise<number> {
+    const startMs = this.scheduler.nowMs;
+    await this.scheduler.run(startMs + giveUpMs, () => !this.#isOrdered);
+    return this.#isOrdered ? this.scheduler.nowMs - startMs : Number.POSITIVE_INFINITY;
   }
 
   /** Keeps a faulty writer's queue filled. */
@@ -148,17 +221,23 @@ class LatencyWorld implements Surroundings {
   #send(from: BareWriter, peer: Author, genuine: Uint8Array): void {
     const to = this.#writers[peer];
     const { nowMs } = this.scheduler;
-    const deliver = (frame: Uint8Array, afterMs: number): void =>
-      void this.scheduler.after(afterMs, () =>
-        to?.step({ type: "message", peer: from.author, frame }),
-      );
+    if (to === undefined) return;
     const altered = this.#faulty.get(from)?.alter(genuine, peer);
-    for (const { frame, delayMs } of altered ?? []) deliver(frame, 1 + delayMs);
-    if (altered !== undefined || to === undefined) return;
+    for (const { frame, delayMs } of altered ?? [])
+      this.#deliver(from, to, { frame, delayMs: 1 + delayMs });
+    if (altered !== undefined) return;
     this.#faulty.get(to)?.onReceived(genuine);
     const rate = from === this.#slow ? rates.slow : rates.usual;
     const sentMs = Math.max(nowMs, this.#freeMs.get(from) ?? 0) + genuine.length / rate;
     this.#freeMs.set(from, sentMs);
-    deliver(genuine, sentMs - nowMs + (this.#faulty.has(to) ? 1 : this.#linkMs));
+    const delayMs = sentMs - nowMs + (this.#faulty.has(to) ? 1 : this.#linkMs);
+    this.#deliver(from, to, { frame: genuine, delayMs });
+  }
+
+  #deliver(from: BareWriter, to: BareWriter, { frame, delayMs }: Delayed): void {
+    this.scheduler.after(delayMs, () => {
+      if (from !== this.#cutOff && to !== this.#cutOff)
+        to.step({ type: "message", peer: from.author, frame });
+    });
   }
 }

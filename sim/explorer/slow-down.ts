@@ -7,6 +7,7 @@ import {
   type PbftMessage,
   type RequestName,
   readRequest,
+  roundChangeWith,
   type SignContext,
   segmentsOf,
   signRequest,
@@ -72,6 +73,16 @@ export class SlowDown {
     }
   }
 
+  /** From now on, only its statuses and requests are sent. */
+  abstain(): void {
+    for (const type of types) this.#drawDelays(type, type !== "request");
+  }
+
+  /** Returns a frame that announces a round. */
+  roundChange(height: number, round: number): Uint8Array {
+    return encodeMessage(roundChangeWith(null, { height, round }, this.#signer));
+  }
+
   /** Learns the next leader from a proposal. */
   onReceived(frame: Uint8Array): void {
     const message = decodeMessage(frame);
@@ -96,10 +107,13 @@ export class SlowDown {
 
   #forge(message: PbftMessage, peer: Author): readonly PbftMessage[] {
     if (message.type === "request") return [this.#version(message.wire, peer), ...this.#reports()];
-    if (message.type !== "status" || this.#claims === "true") return [message];
+    if (message.type !== "status") return [message];
+    // Its own instance does not know the forged round changes, and starts to recover once it sees one.
+    const status = { ...message, isRecovering: false };
+    if (this.#claims === "true") return [status];
     // It never admits that a fetch is over, unless it wants further ones.
     const served = this.#claims === "invented" ? message.served : 0;
-    return [{ ...message, served, stored: message.stored.map((name) => this.#claim(name)) }];
+    return [{ ...status, served, stored: message.stored.map((name) => this.#claim(name)) }];
   }
 
   #version(wire: Uint8Array, peer: Author): PbftMessage {

@@ -140,8 +140,8 @@ export const pbftMutants = [
   ),
   scripted(
     "f leaders double the timeout",
-    "this.#failed.add(leader).size > this.#f",
-    "this.#failed.add(leader).size >= this.#f",
+    "this.#failed.size > this.#f",
+    "this.#failed.size >= this.#f",
     "round-timer",
   ),
   scripted(
@@ -151,11 +151,24 @@ export const pbftMutants = [
     "round-timer",
   ),
   scripted(
-    "skipped rounds do not lengthen the timeout",
-    "Math.floor(round / (this.#f + 1))",
-    "0",
-    "round-timer",
+    "the leaders of skipped rounds do not count",
+    "Math.min(next - round, config.f + 1)",
+    "1",
+    "voter",
   ),
+  {
+    ...explored(
+      "short rounds double the timeout",
+      " && this.#failedMs >= this.timeoutMs",
+      "",
+      "round-timer",
+    ),
+    test: "core/pbft/latency",
+  },
+  {
+    ...explored("a long outage earns a long timeout", "Max = 5", "Max = 12", "round-timer"),
+    test: "core/pbft/latency",
+  },
   scripted("a vote does not move the guard", "this.#moveGuard(guardOf(action.vote));", "", "voter"),
   scripted(
     "a writer prepares without the requests",

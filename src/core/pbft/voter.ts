@@ -131,11 +131,13 @@ export class Voter {
   /** Follows f+1 writers to a later round, or leaves this one when its time is over. */
   #changeRound(): void {
     const { config, outbox } = this.#deps;
-    const { round } = this.#state;
+    const { last, round } = this.#state;
     const isOver = outbox.nowMs >= this.#endMs;
     const next = Math.max(roundEnteredBy(config.f + 1, this.#received), isOver ? round + 1 : 0);
     if (next <= round) return;
-    this.#timer.onFailed(this.leader);
+    const length = Math.min(next - round, config.f + 1);
+    const leaders = Array.from({ length }, (_, i) => leaderOf(last, round + i));
+    this.#timer.onFailed(leaders, outbox.nowMs);
     this.#take(changeRound(this.#state, next, this.#deps));
   }
 
@@ -143,7 +145,7 @@ export class Voter {
     const { self, peers, isConvicted } = this.#deps;
     const { leader } = this;
     const isPresent = peers.get(leader)?.isRecovering === false && !isConvicted(leader);
-    return this.#timer.endMs(this.#state.round, {
+    return this.#timer.endMs({
       isHopeless: (leader !== self && !isPresent) || this.#isDeserted,
     });
   }
@@ -249,7 +251,7 @@ export class Voter {
     return (
       isTimely(header.tsMs, this.#clocks, {
         lastMs: last.tsMs,
-        timeoutMs: this.#timer.timeoutMs(round),
+        timeoutMs: this.#timer.timeoutMs,
       }) &&
       (round > 0 || header.parts.every((part) => this.#deps.requests.isReady(part)))
     );

@@ -178,19 +178,45 @@ for (const [linked, ms] of [
     assertLeavesAfter(writer, ms);
   });
 
+function fail(timer: RoundTimer, leader: number, afterMs: number): void {
+  timer.start(0);
+  timer.onFailed([Author(leader)], afterMs);
+}
+
 test("f leaders can neither double the timeout nor halve it, but f+1 can", () => {
   const timer = new RoundTimer(1, pacing);
   const decide = (leader: number): void => {
     timer.start(0);
     timer.onDecided(Author(leader), 1);
   };
-  for (let i = 0; i < 5; i++) timer.onFailed(Author(0));
-  assert.equal(timer.timeoutMs(0), 1000);
-  timer.onFailed(Author(1));
+  for (let i = 0; i < 5; i++) fail(timer, 0, 1000);
+  assert.equal(timer.timeoutMs, 1000);
+  fail(timer, 1, 1000);
   for (let i = 0; i < 5; i++) decide(2);
-  assert.equal(timer.timeoutMs(0), 2000);
+  assert.equal(timer.timeoutMs, 2000);
   decide(3);
-  assert.deepEqual([timer.timeoutMs(0), timer.timeoutMs(4)], [1000, 4000]);
+  assert.equal(timer.timeoutMs, 1000);
+});
+
+test("the timeout grows only with the time spent in failed rounds, up to 32 s", () => {
+  const timer = new RoundTimer(1, pacing);
+  const timeoutsMs = Array.from({ length: 1000 }, (_, round) => {
+    fail(timer, round % 4, 250);
+    return timer.timeoutMs;
+  });
+  assert.deepEqual(
+    [2, 3, 10, 11, 999].map((round) => timeoutsMs[round]),
+    [1000, 2000, 2000, 4000, 32_000],
+  );
+});
+
+test("the leaders of skipped rounds count as failed", () => {
+  const writer = new Subject(3);
+  writer.request(2);
+  writer.wait(1000);
+  // Writer 0 also leads round 4.
+  for (const peer of [1, 2]) writer.enter(peer, 4);
+  assertLeavesAfter(writer, 2000);
 });
 
 test("a writer prepares only once it has the requests, and moves its guard with each vote", () => {
