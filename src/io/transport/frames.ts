@@ -56,12 +56,23 @@ export class FrameReader {
  * buffer.
  */
 function detachFrame(frame: Buffer): Buffer {
-  return frame.length * 4 < frame.buffer.byteLength ? Buffer.from(frame) : frame;
+  return frame.length * 4 < frame.buffer.byteLength ? joined([frame]) : frame;
+}
+
+/** Like `Buffer.concat`, whose small results would each retain 8 KiB of Node's shared pool. */
+function joined(parts: readonly Uint8Array[]): Buffer {
+  const all = Buffer.allocUnsafeSlow(parts.reduce((sum, { length }) => sum + length, 0));
+  let offset = 0;
+  for (const part of parts) {
+    all.set(part, offset);
+    offset += part.length;
+  }
+  return all;
 }
 
 /** Returns the four bytes that precede a frame. */
 export function frameHead(frame: Uint8Array): Buffer {
-  const head = Buffer.allocUnsafe(4);
+  const head = Buffer.alloc(4);
   head.writeUInt32BE(frame.length, 0);
   return head;
 }
@@ -74,5 +85,5 @@ const coalescedBytesMax = 16_384;
 /** Returns the parts to write for a frame, one or two. */
 export function framed(frame: Uint8Array): readonly Uint8Array[] {
   const head = frameHead(frame);
-  return frame.length <= coalescedBytesMax ? [Buffer.concat([head, frame])] : [head, frame];
+  return frame.length <= coalescedBytesMax ? [joined([head, frame])] : [head, frame];
 }

@@ -57,6 +57,8 @@ interface Link {
   readonly peer: Author;
   readonly session: number;
   readonly liveness: Liveness;
+  /** The parts of frames that the system has not taken yet. */
+  queuedParts: number;
 }
 
 /** Opens the links between writers. They use TLS 1.3, and both ends prove the identity that the configuration names. */
@@ -187,14 +189,16 @@ export class Links {
 
   #write(link: Link, frame: Uint8Array, parts: readonly Uint8Array[]): void {
     const length = parts.reduce((sum, part) => sum + part.length, 0);
-    if (link.socket.writableLength + length > (this.#bytesMax ?? limits.peerQueueBytesMax))
+    const queuedBytes = link.socket.writableLength + link.queuedParts * limits.frameOverheadBytes;
+    if (queuedBytes + length > (this.#bytesMax ?? limits.peerQueueBytesMax))
       return this.#drop(link, "the peer is too slow");
     // Corking joins all writes of one event-loop iteration.
     if (link.socket.writableCorked === 0) {
       link.socket.cork();
       process.nextTick(() => link.socket.uncork());
     }
-    for (const part of parts) link.socket.write(part);
+    link.queuedParts += parts.length;
+    for (const part of parts) link.socket.write(part, () => link.queuedParts--);
     link.liveness.onSent(frame);
     if (frame !== link.liveness.keepAliveFrame) this.#sentBytes += length;
   }
@@ -322,7 +326,7 @@ export class Links {
     const previous = this.#links.get(peer);
     if (previous !== undefined) this.#drop(previous, "replaced by a newer link");
     const liveness = socket.alpnProtocol === heartbeatProtocol ? new Heartbeats() : new Probes();
-    const link: Link = { socket, peer, session: ++this.#sessions, liveness };
+    const link: Link = { socket, peer, session: ++this.#sessions, liveness, queuedParts: 0 };
     this.#links.set(peer, link);
     socket.setNoDelay(true);
     socket.setKeepAlive(true, 10_000);

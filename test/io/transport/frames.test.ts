@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { limits, Prng } from "../../../src/core/base/index.ts";
-import { FrameReader, frameHead } from "../../../src/io/transport/frames.ts";
+import { FrameReader, frameHead, framed as partsOf } from "../../../src/io/transport/frames.ts";
 import { cpuMs } from "../../support/cpu-time.ts";
 
 function framed(frames: readonly Buffer[]): Buffer {
@@ -60,5 +60,6 @@ test("a short frame keeps no large buffer in memory", () => {
   assert.ok("frames" in read);
   const [first, last] = read.frames;
   assert.deepEqual([first?.length, last], [long.length, short]);
-  assert.ok((last?.buffer.byteLength ?? 0) < 100_000);
+  assert.equal(last?.buffer.byteLength, short.length);
+  assert.equal(partsOf(short)[0]?.buffer.byteLength, 4 + short.length);
 });

@@ -233,6 +233,23 @@ for (const [limited, bytesMax] of [
     }
   });
 
+test("each frame that waits to be sent counts with its overhead", async () => {
+  const pair = await realPair([100_000, 100_000]);
+  try {
+    const [one, two] = pair.heard;
+    await pair.until(() => one.length > 0 && two.length > 0);
+    for (const total of [150, 300]) {
+      for (let i = 0; i < 150; i++) pair.send(0, Buffer.from("x"));
+      await pair.until(() => two.length === 1 + total);
+    }
+    assert.deepEqual(one, ["up"]);
+    for (let i = 0; i < 200; i++) pair.send(0, Buffer.from("x"));
+    await pair.until(() => one.includes("down"));
+  } finally {
+    await pair.close();
+  }
+});
+
 test("a peer that keeps reconnecting is limited in rate, and not locked out", async () => {
   const pair = await realPair();
   const { heard } = pair;
