@@ -313,8 +313,8 @@ export const gateMutants = [
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",
-    find: "ledger.get(falseDealingKey(message)) !== undefined",
-    put: "false",
+    find: "if (this.#isProvenFalse(message))",
+    put: "if (false)",
     says: "a false dealing is replayed after its dealer's pardon",
     test: "core/mirror/share-faults",
   },
@@ -534,6 +534,27 @@ export const gateMutants = [
     put: "",
     says: "back-pressure: a writer orders faster than it executes",
     test: "core/replica/back-pressure",
+  },
+  {
+    file: "core/mirror/threshold/dkg-v2.js",
+    find: ".includes(index) || this.#isProvenFalse(message)",
+    put: ".includes(index)",
+    says: "a false blame is judged again and again",
+    test: "core/mirror/share-faults",
+  },
+  {
+    file: "core/mirror/update/pending-updates.js",
+    find: "!hasRoom || !this.consumeQuota(account, unpermittedPerHourMax)",
+    put: "false",
+    says: "a writer fills the state with updates of strangers",
+    test: "core/mirror/quota",
+  },
+  {
+    file: "io/transport/links.js",
+    find: " + link.queuedParts * limits.frameOverheadBytes",
+    put: "",
+    says: "small frames wait to be sent without their overhead",
+    test: "io/transport/links",
   },
   {
     file: "core/mirror/waste-budget.js",

@@ -337,7 +337,7 @@ export function demoCommand(program: Command): void {
       "run a demo network on this machine: publish, kill a writer, and detect a corrupt mirror",
     )
     .option("--keep", "leave the network running and print the URLs")
-    .option("--consensus <name>", "consensus algorithm: dag, pbft or collector (default: dag)")
+    .option("--consensus <name>", "consensus algorithm: pbft (default), dag or collector")
     .action((dir: string | undefined, options: DemoOptions) =>
       run(dir === undefined ? sample : resolve(dir), options),
     );

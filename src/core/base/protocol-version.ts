@@ -142,6 +142,8 @@ const introducedIn = {
   threeRunDag: 6,
   /** Administrators set the budget of a commit. A merge is charged for its real size. */
   commitBudget: 6,
+  /** A writer's false blame of a dealing is judged once. Only few of its updates without permission get an outcome. */
+  boundedRepeats: 6,
 } as const;
 
 /** Whether a protocol version has a rule. */

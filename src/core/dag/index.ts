@@ -1,5 +1,5 @@
 /**
- * The default consensus algorithm: an uncertified DAG of blocks whose references count as votes, after Mysticeti
+ * The consensus algorithm `dag`: an uncertified DAG of blocks whose references count as votes, after Mysticeti
  * (specified in `dag.md`). `protocol.ts` is the entry point, and `participant.ts` is one writer's instance.
  *
  * Read `machine.ts` first. It drives `block.ts` (validity), `admission.ts`, `suspended-blocks.ts` (missing parents),

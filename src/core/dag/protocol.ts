@@ -43,7 +43,7 @@ import {
   readDagRecord,
 } from "./records.ts";
 
-/** The default algorithm: an uncertified DAG of blocks, whose references count as votes. */
+/** An uncertified DAG of blocks, whose references count as votes. */
 export const dag: Algorithm = createDagAlgorithm(
   dagMisbehaviours,
   (configured, config) => new DagProtocol(configured, config) as unknown as Protocol,

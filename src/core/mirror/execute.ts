@@ -336,7 +336,7 @@ export class Execution {
     if (this.#checks.isIssuedByExecution(update.record))
       return this.#ledger.ignore("NOT_PERMITTED", author);
     if (this.#pending.isKnown(update.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
-    if (!this.#checks.isPermitted(update)) return this.#pending.finish(update, "not-permitted");
+    if (!this.#checks.isPermitted(update)) return this.#pending.refuseUnpermitted(update, author);
     if (isTooLong(update, this.#ledger.state)) return this.#pending.finish(update, "malformed");
     yield* this.#pending.accept(update, author, this.#embargoes.releasedUpdates);
   }

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits, type PublicKey } from "../../../src/core/base/index.ts";
+import { Author, limits, type PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
   decodeState,
@@ -52,6 +52,24 @@ describe("a publisher's updates per hour", () => {
     replica.run([of(), of(), of(), of()], 11 * hourMs);
     assert.equal(open(replica), 7);
     assert.equal(replica.outcomes().length, 4);
+  });
+
+  test("a writer gets outcomes for 32 updates of strangers in an hour", () => {
+    const replica = limited();
+    replica.state = { ...replica.state, protocol: 6 };
+    const junk = (author: number, length: number) =>
+      Array.from({ length }, (_, i) => ({
+        ...update(replica, fakeSigner(`stranger ${i}`), [put("a", "1")]).message,
+        author: Author(author),
+      }));
+    const refused = () => replica.outcomes().filter((one) => one === "not-permitted").length;
+    replica.run(junk(1, 20));
+    replica.run(junk(1, 20));
+    assert.equal(refused(), 32);
+    replica.run(junk(2, 1));
+    assert.equal(refused(), 33);
+    replica.run(junk(1, 40), 11 * hourMs);
+    assert.equal(refused(), 65);
   });
 
   test("used quota survives a restart, and refused updates do not count", () => {

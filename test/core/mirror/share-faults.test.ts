@@ -166,6 +166,19 @@ describe("a blame with another encoding of the ECDH secret", () => {
   });
 });
 
+it("a false blame is not judged again after its sender's pardon", () => {
+  const again = (protocol: number): string[] => {
+    const world = withKey({ protocol, unconfirmed: 1 });
+    const { blame } = framing(world, 1);
+    const fault = order(world, 4, blame).find((event) => event.type === "share-fault");
+    const { culprit, evidence } = defined(fault, "an alert");
+    world.change({ kind: "pardon", culprit, evidence, reason: "repaired" });
+    return [blame, framing(world, 2).blame].flatMap((bytes) => codes(order(world, 4, bytes)));
+  };
+  assert.deepEqual(again(5), ["NOT_PROVEN", "NOT_PROVEN"]);
+  assert.deepEqual(again(6), ["KNOWN_LIAR", "NOT_PROVEN"]);
+});
+
 it("a false dealing cannot be replayed after its dealer's pardon", () => {
   const world = new ThresholdWorld(4, 1, { protocol: 5 });
   const lie = lying(jointLies["deals a wrong share"], world);

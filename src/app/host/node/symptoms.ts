@@ -5,6 +5,7 @@ import type { Symptom } from "../../shared/health/index.ts";
 import { hasErasureFailed } from "../committee/index.ts";
 import type { DiskUse } from "../monitor/index.ts";
 import { backupSymptoms } from "../monitor/index.ts";
+import type { Metrics } from "../telemetry/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { epochsFeature, logWitnessFeature, signingFeature } from "./features.ts";
 import type { EpochContext } from "./roles/roles.ts";
@@ -17,6 +18,8 @@ const staleLease = { intervals: 5, minS: 300 };
 /** The time of the order may be this far ahead of a writer's clock, seconds. */
 const aheadMaxS = 300;
 const countedSuspectsMax = 100;
+/** The records of about 100 000 updates. */
+const namedBytesMin = 100e6;
 
 /** Yields what keeps a host from following or voting, the most urgent first. */
 export function* progressSymptoms(epoch: EpochContext): Generator<Symptom> {
@@ -83,7 +86,7 @@ export async function upkeepSymptoms(
   { isPrivate }: { readonly isPrivate: boolean },
 ): Promise<readonly Symptom[]> {
   const symptoms = [
-    ...diskSymptoms(host.disk.read(), isPrivate),
+    ...diskSymptoms(host.disk.read(), await busiestWriter(storage.metrics), isPrivate),
     ...(await contentSymptoms(storage.store.blobs)),
   ];
   if (use(epochsFeature).snapshots.isMissing)
@@ -120,14 +123,33 @@ export async function upkeepSymptoms(
   return symptoms;
 }
 
-function diskSymptoms(disk: DiskUse | undefined, isPrivate: boolean): readonly Symptom[] {
+interface OrderedBytes {
+  readonly writer: string;
+  readonly bytes: number;
+}
+
+async function busiestWriter({ orderedBytes }: Metrics): Promise<OrderedBytes | undefined> {
+  const [most] = (await orderedBytes.get()).values.toSorted((a, b) => b.value - a.value);
+  return most && { writer: String(most.labels["writer"]), bytes: most.value };
+}
+
+/** Hosts keep what is ordered, so a writer that orders much is named as a cause. */
+export function diskSymptoms(
+  disk: DiskUse | undefined,
+  busiest: OrderedBytes | undefined,
+  isPrivate: boolean,
+): readonly Symptom[] {
   if (disk === undefined) return [{ code: "disk-low", evidence: "its disk cannot be measured" }];
   const trend =
     disk.daysLeft === undefined
       ? ""
       : `, and is full in ${Math.ceil(disk.daysLeft)} days at its current rate`;
   const space = isPrivate ? `has ${bytesText(disk.freeBytes)} left` : "is running out of space";
-  return disk.isLow ? [{ code: "disk-low", evidence: `its disk ${space}${trend}` }] : [];
+  const cause =
+    busiest !== undefined && busiest.bytes >= namedBytesMin
+      ? `; since the host started, ${busiest.writer} has ordered ${bytesText(busiest.bytes)} of messages`
+      : "";
+  return disk.isLow ? [{ code: "disk-low", evidence: `its disk ${space}${trend}${cause}` }] : [];
 }
 
 async function contentSymptoms({ suspects, cold }: BlobStore): Promise<readonly Symptom[]> {

@@ -117,6 +117,9 @@ export function createMetrics() {
     ...httpMetrics({ counter }, registers),
     logSize: gauge("log_size", "Leaves of the certified transparency log"),
     dropped: counter("dropped_total", "Inputs that were dropped, by error code", ["code"]),
+    orderedBytes: counter("ordered_bytes_total", "Bytes of ordered messages, by writer", [
+      "writer",
+    ]),
     ignored: counter("execution_ignored_total", "Ordered messages that had no effect, by writer", [
       "writer",
     ]),

@@ -33,9 +33,14 @@ import {
   transcriptDigest,
 } from "./messages.ts";
 
-/** Marks a dealing as proven false. A pardon readmits its dealer, and anybody could then replay it. */
-const falseDealingKey = (dealing: SignedThresholdMessage): string =>
-  offenceKey(`false-dealing ${thresholdMessageId(dealing)}`);
+/** Marks a dealing as proven false, or all of a writer's blames of one dealing. */
+function falseMessageKey(message: SignedThresholdMessage): string {
+  return offenceKey(
+    isKind(message, "blames")
+      ? `false-blame ${message.epoch} ${message.index} ${message.body.dealing}`
+      : `false-dealing ${thresholdMessageId(message)}`,
+  );
+}
 
 type NamedKey = readonly [name: string, key: ThresholdKey];
 
@@ -136,7 +141,7 @@ export class DkgV2 implements DkgRules {
       (one) => one.dealings.size < needed(one) && !one.dealings.has(index),
     );
     if (sessions.length === 0) return "KNOWN_SHARE";
-    if (ledger.get(falseDealingKey(message)) !== undefined) return "KNOWN_LIAR";
+    if (this.#isProvenFalse(message)) return "KNOWN_LIAR";
     yield dealingWork * Math.ceil(configuration.members.length / 4);
     if (!isDealingSound(message, configuration)) {
       this.#rememberFalse(message);
@@ -184,7 +189,8 @@ export class DkgV2 implements DkgRules {
     const { ledger, config } = this.#records;
     const { key: name, index, body } = message;
     // Signing does not rely on the share of an excluded writer.
-    if (excludedWriters(key, this.#view).includes(index)) return "KNOWN_LIAR";
+    if (excludedWriters(key, this.#view).includes(index) || this.#isProvenFalse(message))
+      return "KNOWN_LIAR";
     const affected = this.#accusedIn(message);
     const [shares] = affected;
     const dealing = shares?.dealings.get(body.dealer);
@@ -198,8 +204,8 @@ export class DkgV2 implements DkgRules {
     const isImport = dealing.index === 0;
     if (!isImport)
       onKeyFault(ledger, config, { message, about: encodeThresholdMessage(dealing), offender });
+    this.#rememberFalse(offender);
     if (offender !== dealing) return "NOT_PROVEN";
-    this.#rememberFalse(dealing);
     // Only its owner can deal an imported key. Once the key is in use, the holders of valid shares reshare it.
     if (isImport && key.round === 0) return void this.#records.forget(name);
     for (const one of affected) this.#removeDealing([name, key], one, body.dealer);
@@ -207,11 +213,15 @@ export class DkgV2 implements DkgRules {
     return undefined;
   }
 
-  /** A false dealing is not judged again, even if it is replayed after a pardon. */
-  #rememberFalse(dealing: SignedThresholdMessage): void {
+  /** A false message is not judged again. Its sender is not always excluded, and a pardon readmits it. */
+  #rememberFalse(message: SignedThresholdMessage): void {
     const { ledger } = this.#records;
-    if (hasRule("containedShareFaults", ledger.state))
-      ledger.writes.set(falseDealingKey(dealing), new Uint8Array(0));
+    const rule = isKind(message, "blames") ? "boundedRepeats" : "containedShareFaults";
+    if (hasRule(rule, ledger.state)) ledger.writes.set(falseMessageKey(message), new Uint8Array(0));
+  }
+
+  #isProvenFalse(message: SignedThresholdMessage): boolean {
+    return this.#records.ledger.get(falseMessageKey(message)) !== undefined;
   }
 
   /** The open sessions and the current shares that contain the dealing which a blame accuses. */

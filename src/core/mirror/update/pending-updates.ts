@@ -7,11 +7,11 @@ import {
   Height,
   hasRule,
   limits,
-  type PublicKey,
+  PublicKey,
   type Result,
 } from "../../base/index.ts";
 import { encode } from "../../codec/index.ts";
-import { taggedDigest } from "../../crypto/index.ts";
+import { sha256Text, taggedDigest } from "../../crypto/index.ts";
 import type { Executing, MirrorConfig, MirrorView, UnitWork } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { OutcomeCode } from "../leaves.ts";
@@ -23,6 +23,9 @@ import { decideAdmission } from "./admission.ts";
 import { awaitsBuilders, buildersDigest, buildersOf, isExpired } from "./builders.ts";
 import { missingApprovals, type Policy, pruneQuotaUsage, quotaOf } from "./policy.ts";
 import { readUpdate, type SignedUpdate, updateOf } from "./update.ts";
+
+/** An honest writer orders an update without permission only if its grant has just ended. */
+const unpermittedPerHourMax = 32;
 
 interface PendingUpdatesDeps {
   readonly ledger: Ledger;
@@ -180,6 +183,18 @@ export class PendingUpdates {
       yield* this.runUnit(evicted, () => this.finish(this.decode(evicted), "busy"));
     this.add(update, { heldBy: [], approvedBy: [publisher] });
     this.#deps.ledger.events.push({ type: "accepted", update, author });
+  }
+
+  /** Refuses a new update that lacks permission. Anybody can sign one, so its outcome is charged to the writer. */
+  refuseUnpermitted(update: SignedUpdate, author: Author): void {
+    const { ledger } = this.#deps;
+    if (hasRule("boundedRepeats", ledger.state)) {
+      const account = PublicKey(sha256Text(`writer ${author}`));
+      const hasRoom = ledger.state.quotaUsage.updates.size < limits.publishersMax;
+      if (!hasRoom || !this.consumeQuota(account, unpermittedPerHourMax))
+        return ledger.ignore("NOT_PERMITTED", author);
+    }
+    this.finish(update, "not-permitted");
   }
 
   /** Makes an update pending, without checking capacity or quota and without an event. */

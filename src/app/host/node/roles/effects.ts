@@ -1,7 +1,7 @@
 import { inspect } from "node:util";
 import { kindName } from "../../../../core/accountability/index.ts";
 import { type Digest, type Fault, unreachable } from "../../../../core/base/index.ts";
-import { type AcceptedBatch, messagesOf } from "../../../../core/consensus/index.ts";
+import { type AcceptedBatch, messagesOf, segmentBytes } from "../../../../core/consensus/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import {
   type MirrorEvent,
@@ -55,13 +55,12 @@ export class SharedEffects {
   }
 
   perform(effect: SharedEffect): void {
-    const { archive, content, feed, heads, metrics, notifier, store } = this.#storage;
+    const { archive, content, heads, metrics, notifier, store } = this.#storage;
     switch (effect.type) {
       case "state":
         return;
       case "accepted":
-        this.#upcoming.accepted(effect.batch.index, updateRecordsOf(effect.batch));
-        return feed.accepted(effect.batch);
+        return this.#onAccepted(effect.batch);
       case "executed":
         this.#onExecuted(effect);
         return notifier.notify();
@@ -91,6 +90,16 @@ export class SharedEffects {
       default:
         return unreachable(effect);
     }
+  }
+
+  #onAccepted(batch: AcceptedBatch): void {
+    const { network, metrics, feed } = this.#storage;
+    for (const { author, segments } of batch.payloads) {
+      const bytes = segments.reduce((sum, segment) => sum + segmentBytes(segment), 0);
+      metrics.orderedBytes.inc({ writer: network.writers[author]?.name ?? "" }, bytes);
+    }
+    this.#upcoming.accepted(batch.index, updateRecordsOf(batch));
+    feed.accepted(batch);
   }
 
   #onExecuted({ commit, firstMessage, appends }: EffectOfType<"executed">): void {
