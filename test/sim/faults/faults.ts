@@ -286,8 +286,13 @@ const sharedFaults: Faults<Exclude<SharedCheck, "I8" | "U-retained">> = {
       "writers keep copies of small messages",
       fresh(() => {
         const keep = leak();
+        const counts = new WeakMap<object, number>();
         return inputs(writers, (input, machine) => {
-          if (input.type === "message") keep(machine, Array(40_000).fill(0.5));
+          const count = counts.get(machine) ?? 0;
+          // A last epoch can have as few as ten messages, and another seed thousands.
+          if (input.type !== "message" || count === 16) return input;
+          counts.set(machine, count + 1);
+          keep(machine, Array(500_000).fill(0.5));
           return input;
         });
       }),
