@@ -169,6 +169,7 @@ export const pbftMutants = [
     ...explored("a long outage earns a long timeout", "Max = 5", "Max = 12", "round-timer"),
     test: "core/pbft/latency",
   },
+  tested("a slow source stays last for ever", "nowMs >= atMs + measuredForMs", "false", "fetcher"),
   scripted("a vote does not move the guard", "this.#moveGuard(guardOf(action.vote));", "", "voter"),
   scripted(
     "a writer prepares without the requests",

@@ -69,7 +69,7 @@ export class Dissemination {
     const timeoutMs = baseTimeoutMs(pacing);
     this.#fetcher = new Fetcher(config.f, {
       pauseMs: pacing.leaderTimeoutMs,
-      // Whatever f sources do, an honest one is asked within the first half of the round.
+      // Whatever f sources do, an honest one is asked within the first half of the round, unless it has been slow.
       hedgeMs: timeoutMs / (2 * (config.f + 1)),
       hedgeMsMax: 4 * timeoutMs,
     });

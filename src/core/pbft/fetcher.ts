@@ -29,6 +29,9 @@ interface Outcome {
   readonly isLarge?: boolean;
 }
 
+/** A peer that is asked last may never be measured again, so a measurement lasts only this long, milliseconds. */
+const measuredForMs = 60_000;
+
 /** The times of a {@link Fetcher}, milliseconds. */
 export interface FetchTimes {
   /** The pause between two fetches from a peer, if the first has brought nothing. */
@@ -53,8 +56,8 @@ export class Fetcher {
   readonly #open = new Map<Author, Fetch & { readonly sinceMs: number }>();
   /** Bound: one per peer. */
   readonly #pausedUntilMs = new Map<Author, number>();
-  /** Bound: one per peer: the time that its last large response took. */
-  readonly #tookMs = new Map<Author, number>();
+  /** Bound: one per peer: the time that its last large response took, and when that arrived. */
+  readonly #measured = new Map<Author, { readonly tookMs: number; readonly atMs: number }>();
   /** Bound: the wanted requests of the last {@link poll}: those of one header, and one per peer. */
   #attempts = new Map<string, Attempts>();
   #lastId = 0;
@@ -76,12 +79,14 @@ export class Fetcher {
     if (fetch === undefined) return;
     this.#open.delete(peer);
     if (!isUseful) this.#pausedUntilMs.set(peer, nowMs + this.#times.pauseMs);
-    if (isLarge) this.#tookMs.set(peer, nowMs - fetch.sinceMs);
+    if (isLarge) this.#measured.set(peer, { tookMs: nowMs - fetch.sinceMs, atMs: nowMs });
   }
 
   /** Opens the fetches that are due, and returns their peers. */
   poll(wanted: readonly Wanted[], nowMs: number): readonly Author[] {
     this.wakeAtMs = Number.POSITIVE_INFINITY;
+    for (const [peer, { atMs }] of this.#measured)
+      if (nowMs >= atMs + measuredForMs) this.#measured.delete(peer);
     const previous = this.#attempts;
     this.#attempts = new Map();
     const chosen = new Map<Author, Fetch>();
@@ -137,6 +142,6 @@ export class Fetcher {
   /** The time that another source gets before this peer is asked too. */
   #hedgeMs(peer: Author): number {
     const { hedgeMs, hedgeMsMax } = this.#times;
-    return Math.min(hedgeMsMax, Math.max(hedgeMs, this.#tookMs.get(peer) ?? 0));
+    return Math.min(hedgeMsMax, Math.max(hedgeMs, this.#measured.get(peer)?.tookMs ?? 0));
   }
 }

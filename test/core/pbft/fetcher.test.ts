@@ -26,3 +26,10 @@ test("a source that was slow is asked last, and only after as long as it took", 
     [[holder], [], [leader]],
   );
 });
+
+test("after a minute, a source that was slow is asked like any other", () => {
+  const fetcher = newFetcher();
+  fetcher.poll([named], 0);
+  fetcher.close(leader, { isUseful: false, isLarge: true }, 3000);
+  assert.deepEqual(fetcher.poll([{ ...named, digest: Digest("2".repeat(64)) }], 63_000), [leader]);
+});

@@ -213,9 +213,11 @@ test("the timeout grows only with the time spent in failed rounds, up to 32 s", 
 test("the leaders of skipped rounds count as failed", () => {
   const writer = new Subject(3);
   writer.request(2);
-  writer.wait(1000);
-  // Writer 0 also leads round 4.
-  for (const peer of [1, 2]) writer.enter(peer, 4);
+  // Writer 0 leads all three rounds.
+  for (const round of [4, 8]) {
+    writer.wait(600);
+    for (const peer of [1, 2]) writer.enter(peer, round);
+  }
   assertLeavesAfter(writer, 2000);
 });
 
