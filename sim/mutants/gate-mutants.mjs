@@ -557,6 +557,20 @@ export const gateMutants = [
     test: "io/transport/links",
   },
   {
+    file: "core/mirror/threshold/threshold-keys.js",
+    find: "isBounded &&",
+    put: "false &&",
+    says: "an excluded writer's signature shares are judged",
+    test: "core/mirror/share-faults",
+  },
+  {
+    file: "app/host/sync/message-feed.js",
+    find: " + segments.length * overheadBytes.segment",
+    put: "",
+    says: "empty segments take no room in the cache of recent messages",
+    test: "app/sync/message-feed",
+  },
+  {
     file: "core/mirror/waste-budget.js",
     find: "wasted >= waste.max",
     put: "false",

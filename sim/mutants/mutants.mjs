@@ -1067,8 +1067,8 @@ export const mutants = [
   },
   {
     file: "core/replica/executor.js",
-    find: "this.#inProgress ??= executing(this.#state, batch, context);",
-    put: "this.#inProgress = executing(this.#state, batch, context);",
+    find: "this.#inProgress ??= executing(this.#state, orderedBatch(batch), context);",
+    put: "this.#inProgress = executing(this.#state, orderedBatch(batch), context);",
     says: "a paused execution begins anew",
   },
   {

@@ -103,7 +103,7 @@ export const pbftMutants = [
   ),
   tested(
     "a slow source is asked as early as a fast one",
-    "this.#tookMs.get(peer) ?? 0",
+    "this.#measured.get(peer)?.tookMs ?? 0",
     "0",
     "fetcher",
   ),

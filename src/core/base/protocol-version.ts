@@ -142,7 +142,7 @@ const introducedIn = {
   threeRunDag: 6,
   /** Administrators set the budget of a commit. A merge is charged for its real size. */
   commitBudget: 6,
-  /** A writer's false blame of a dealing is judged once. Only few of its updates without permission get an outcome. */
+  /** A writer's false blames and signature shares are not judged again. Few of its updates without permission get an outcome. */
   boundedRepeats: 6,
 } as const;
 

@@ -13,6 +13,7 @@ export interface Segment {
 /** Payload of one writer at one position of the total order. */
 export interface AcceptedPayload {
   readonly author: Author;
+  /** It may be decoded at each use, and then takes up to twenty times its bytes: do not keep it. */
   readonly segments: readonly Segment[];
   /** Tickets of this host's own submissions, in segment order; empty for payloads of other writers. */
   readonly tickets: readonly number[];

@@ -128,14 +128,23 @@ export function isRequestSigned(request: Request, { config, verifier }: VerifyCo
   return key !== undefined && verifier.verify(key, signed, request.signature);
 }
 
-/** Returns what a header adds to the order. `ticketsOf` knows the submissions of this host. */
+/**
+ * Returns what a header adds to the order. `ticketsOf` knows the submissions of this host. Hosts bound the batches that
+ * they hold by their bytes, so the segments are decoded at each use.
+ */
 export function acceptedBatch(
   { index, digest, tsMs }: Header,
   requests: readonly Request[],
   ticketsOf: (request: Request) => readonly number[] = () => [],
 ): AcceptedBatch {
   const payloads = requests
-    .map((one) => ({ author: one.author, segments: segmentsOf(one), tickets: ticketsOf(one) }))
+    .map((one) => ({
+      author: one.author,
+      get segments(): readonly Segment[] {
+        return segmentsOf(one);
+      },
+      tickets: ticketsOf(one),
+    }))
     .filter(({ segments }) => segments.length > 0);
   return { index, digest, tsMs, payloads };
 }

@@ -85,7 +85,7 @@ export class Executor {
     "oldest",
   );
   /** Bound: `queueMax`, 256 batches or 32 MiB plus one batch; the others are deferred. */
-  #queue: { readonly batch: OrderedBatch; readonly bytes: number }[] = [];
+  #queue: { readonly batch: AcceptedBatch; readonly bytes: number }[] = [];
   #queuedBytes = 0;
   /** Index of the newest deferred batch; 0 while there is none. */
   #deferredTo = 0;
@@ -222,10 +222,10 @@ export class Executor {
       if (batch.index !== this.#lastQueued + 1 || this.#isFull || this.isOver) continue;
       const tickets = this.#tickets.get(batch.index);
       this.#tickets.delete(batch.index);
-      const payloads = batch.payloads.map((payload, i) => ({
-        ...payload,
-        tickets: tickets?.get(i) ?? payload.tickets,
-      }));
+      const payloads = batch.payloads.map((payload, i) => {
+        const own = tickets?.get(i);
+        return own === undefined ? payload : { ...payload, tickets: own };
+      });
       effects.push(...this.#enqueue({ ...batch, payloads }));
     }
     if (this.#lastQueued >= this.#deferredTo) this.#deferredTo = 0;
@@ -261,7 +261,7 @@ export class Executor {
     assert(batch.index === this.#lastQueued + 1, "batches are executed in order");
     const isWaiting = this.#queue.length > 0;
     const bytes = batchBytes(batch);
-    this.#queue.push({ batch: orderedBatch(batch), bytes });
+    this.#queue.push({ batch, bytes });
     this.#queuedBytes += bytes;
     // The change list that the first batch waits for was requested already.
     return [{ type: "accepted", batch }, ...(isWaiting ? [] : this.#run())];
@@ -280,12 +280,12 @@ export class Executor {
 
   /** Executes a batch until it is `done`, lacks a change list, or used up `left` units of work. */
   #advance(
-    batch: OrderedBatch,
+    batch: AcceptedBatch,
     left: number,
   ): { readonly done?: Executed; readonly missing?: MissingChanges; readonly left: number } {
     assert(left > 0, "the time slice is not used up");
     const context = { view: this.#view, config: this.#config };
-    this.#inProgress ??= executing(this.#state, batch, context);
+    this.#inProgress ??= executing(this.#state, orderedBatch(batch), context);
     for (let work = left; ; ) {
       const step = this.#inProgress.next();
       if (step.done === true) {
@@ -327,7 +327,7 @@ export class Executor {
   }
 
   #applyExecuted(
-    { index }: OrderedBatch,
+    { index }: AcceptedBatch,
     { state, writes, events, appends }: Executed,
     effects: ExecutorEffect[],
   ): void {

@@ -69,3 +69,21 @@ test("a commit with many segments arrives in several frames", async () => {
     assert.deepEqual([value.first, value.segments.length], expected);
   }
 });
+
+for (const [what, segments, cached] of [
+  ["many segments", Array(4096).fill(segmentOf(0, [Buffer.alloc(0)])), 15],
+  ["other kinds", [segmentOf(0, [Buffer.alloc(0)]), segmentOf(9, [Buffer.alloc(250_000)])], 66],
+] as const)
+  test(`the cache of recent messages counts the memory of ${what}`, async () => {
+    const archive = { messageCommit: () => undefined };
+    const store = { past: { isBackfilling: false } };
+    const feed = new MessageFeed({ store, archive, notifier: new Notifier(), next: 0 } as never);
+    const firsts = Array.from({ length: 100 }, (_, index) => {
+      const first = feed.next;
+      feed.accepted({ index, payloads: [{ segments, tickets: [] }] } as never);
+      feed.executed(index, first, []);
+      return first;
+    });
+    const tails = await Promise.all(firsts.map((first) => feed.tail(first, signal)));
+    assert.equal(tails.filter(({ ok }) => ok).length, cached);
+  });

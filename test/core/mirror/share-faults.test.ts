@@ -221,6 +221,32 @@ describe("a false signature share", () => {
     assert.ok(asks.flatMap((ask) => codes(order(world, 1, ask))).includes("KNOWN_LIAR"));
   });
 
+  it("is not judged once its sender is excluded, and the others sign", () => {
+    const world = withKey({ protocol: 6 });
+    const requests = [1, 2].map((i) => {
+      const payload = { kind: "messages", messages: [Buffer.from([i])] } as const;
+      return { key: "k", payload };
+    });
+    const liar = writerOf(world, 1);
+    liar.lie = lying(jointLies["gives a wrong part"], world);
+    const view = { state: world.state, get: world.get, configuration: world.network.configuration };
+    for (const bytes of liar.holder.poll(view, requests).values()) order(world, 1, bytes);
+    for (const index of [2, 3])
+      for (const bytes of writerOf(world, index).holder.poll(view, requests).values())
+        order(world, index, bytes);
+    const poll = (index: number) =>
+      [...writerOf(world, index).holder.poll({ ...view, state: world.state }, requests)].map(
+        ([what, bytes]) => writerOf(world, index).lie(bytes, what, writerOf(world, index)) ?? bytes,
+      );
+    for (const index of [2, 3]) for (const bytes of poll(index)) order(world, index, bytes);
+    assert.deepEqual(
+      poll(1).map((bytes) => codes(order(world, 1, bytes))),
+      [[], ["KNOWN_LIAR"]],
+    );
+    world.talk(requests);
+    assert.ok(requests.every((request) => world.signatures(request) !== undefined));
+  });
+
   it("excludes its sender until a pardon, and again after it", tier("ci"), () => {
     const world = withKey();
     const culprit = writerOf(world, 1).node.publicKey;

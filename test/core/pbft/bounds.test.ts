@@ -11,6 +11,7 @@ import {
   configOf,
   encodeMessage,
   genesisHeader,
+  type Header,
   headerOf,
   type PbftMessage,
   pbft,
@@ -18,6 +19,7 @@ import {
   signRequest,
   signVote,
 } from "../../../src/core/pbft/index.ts";
+import { acceptedBatch } from "../../../src/core/pbft/request.ts";
 import { votingConfigOf } from "../../../src/core/pipelined-pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
@@ -123,4 +125,17 @@ test("two writers of seven send 100 MiB of every message, and a writer keeps onl
     "and their places for requests",
   );
   assert.ok(keptBytes < 2 * bytesPerWriter + noiseBytes, `it keeps ${keptBytes} bytes`);
+});
+
+test("a batch that waits for execution takes little more memory than its bytes", () => {
+  const config = { domain: new Uint8Array(32) } as SignContext["config"];
+  const sign = () => new Uint8Array(64);
+  const segments = Array(limits.segmentsMax).fill(segmentOf(0, [Buffer.alloc(0)]));
+  const content = { number: 1, nonce: nonceOf(""), segments };
+  const request = signRequest(content, { config, sign, self: Author(0) });
+  const before = liveBytes();
+  const batches = Array.from({ length: 100 }, () => acceptedBatch({} as Header, [request]));
+  assert.ok(batches.every(({ payloads }) => payloads[0]?.segments.length === segments.length));
+  assert.ok(liveBytes() - before < noiseBytes);
+  assert.equal(batches.length, 100);
 });

@@ -22,8 +22,8 @@ import type { Archive, HostStore } from "../store/index.ts";
 
 /** Bytes of recent messages kept in memory for live subscribers. */
 const recentBytesMax = 16 * 1024 * 1024;
-/** Memory overhead of a cached commit, bytes. */
-const entryOverheadBytes = 1024;
+/** Memory overhead of a cached commit, and of each of its segments, bytes. */
+const overheadBytes = { commit: 1024, segment: 256 };
 
 /** The number of cached IDs of numbered records. Their clients request them as soon as they are ordered. */
 const recordIdsMax = 4096;
@@ -52,6 +52,7 @@ interface CommitMessages {
   readonly first: number;
   readonly count: number;
   readonly segments: readonly Segment[];
+  /** The memory that it retains. */
   readonly bytes: number;
 }
 
@@ -65,7 +66,7 @@ export class MessageFeed {
    * batch; execution removes them.
    */
   readonly #accepted = new Map<number, AcceptedBatch>();
-  /** Bound: `recentBytesMax` (16 MiB), counting the messages and 1 KiB per commit; the oldest are dropped. */
+  /** Bound: `recentBytesMax` (16 MiB), counting whole batches and their overhead; the oldest are dropped. */
   #recent: CommitMessages[] = [];
   #recentBytes = 0;
   /** Client and sequence number → ID of the record. */
@@ -127,7 +128,11 @@ export class MessageFeed {
       segments.push(...newMessages(segment, (nth) => results[nth]?.isNew === true));
     }
     const count = segments.reduce((sum, segment) => sum + messageCount(segment), 0);
-    if (count > 0) this.#addRecent({ commit, first, count, segments, bytes: bytesOf(segments) });
+    if (count === 0) return positions;
+    // The segments are views, which retain the messages of all other kinds too.
+    const batchBytes = bytesOf(batch.payloads.flatMap((payload) => payload.segments));
+    const bytes = batchBytes + overheadBytes.commit + segments.length * overheadBytes.segment;
+    this.#addRecent({ commit, first, count, segments, bytes });
     return positions;
   }
 
@@ -179,10 +184,9 @@ export class MessageFeed {
   #addRecent(entry: CommitMessages): void {
     this.#next = entry.first + entry.count;
     this.#recent.push(entry);
-    this.#recentBytes += entry.bytes + entryOverheadBytes;
-    while (this.#recentBytes > recentBytesMax && this.#recent.length > 1) {
-      this.#recentBytes -= (this.#recent.shift()?.bytes ?? 0) + entryOverheadBytes;
-    }
+    this.#recentBytes += entry.bytes;
+    while (this.#recentBytes > recentBytesMax && this.#recent.length > 1)
+      this.#recentBytes -= this.#recent.shift()?.bytes ?? 0;
   }
 
   /**

@@ -171,7 +171,7 @@ export class Signings {
     return oldest !== undefined;
   }
 
-  #isExcluded({ key }: SigningKey, index: number): boolean {
+  isExcluded({ key }: SigningKey, index: number): boolean {
     const committee = { configuration: this.#config.configuration, state: this.#ledger.state };
     return excludedWriters(key, committee).includes(index);
   }
@@ -187,7 +187,7 @@ export class Signings {
     if (body.atMs + retentionMs < tsMs || body.atMs > tsMs + aheadMs) return "KNOWN_SIGNATURE";
     const known = signings.get(id);
     if (known?.isDone === true) return "KNOWN_SIGNATURE";
-    if (this.#isExcluded(signingKey, index)) return "KNOWN_LIAR";
+    if (this.isExcluded(signingKey, index)) return "KNOWN_LIAR";
     if (known === undefined && !this.#makeCapacity(message)) return "BUSY";
     const before = known === undefined ? { ...emptySigning, payload } : this.#read(id);
     if ((before.commitmentCounts.get(index) ?? 0) !== body.sequence) return "KNOWN_SIGNATURE";

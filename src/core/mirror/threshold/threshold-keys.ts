@@ -245,6 +245,9 @@ export class ThresholdKeys {
       threshold: current.holders.threshold,
     };
     if (isKind(message, "asks")) return yield* this.#signings.onRequest(message, signers);
+    // Finding a false share takes ten times as long as signing.
+    const isBounded = hasRule("boundedRepeats", this.#ledger.state);
+    if (isBounded && this.#signings.isExcluded(signers, message.index)) return "KNOWN_LIAR";
     return yield* this.#signings.onSignatureShares(message, signers);
   }
 

@@ -43,7 +43,8 @@ type Host = Pick<GatewayHost, "archive" | "network" | "servedHeight" | "evidence
 interface StreamCursor {
   height: number;
   epoch: number | undefined;
-  readonly convictions: Set<string>;
+  /** Bound: the hosts that are avoided now. */
+  convictions: ReadonlySet<string>;
 }
 
 /**
@@ -77,11 +78,10 @@ function* newEvents(host: Host, cursor: StreamCursor): Generator<string> {
     cursor.epoch = host.network.epoch;
     yield eventText("epoch", { epoch: cursor.epoch });
   }
-  for (const { key, evidence } of host.evidence.avoided()) {
-    if (cursor.convictions.has(evidence)) continue;
-    cursor.convictions.add(evidence);
-    yield eventText("conviction", { key, evidence });
-  }
+  const [sent, avoided] = [cursor.convictions, [...host.evidence.avoided()]];
+  cursor.convictions = new Set(avoided.map(({ evidence }) => evidence));
+  for (const { key, evidence } of avoided)
+    if (!sent.has(evidence)) yield eventText("conviction", { key, evidence });
   // After a refounding, the network continues from an earlier height.
   cursor.height = Math.min(cursor.height, host.servedHeight);
   while (cursor.height < host.servedHeight) {
