@@ -7,6 +7,10 @@ export const handshakeMs = 5000;
 /** Most unauthenticated connections at a time. */
 const unauthenticatedMax = 64;
 
+/** Identifies a connection. One remote port can be connected to several addresses of this host. */
+const endsOf = ({ remoteAddress, remotePort, localAddress, localPort }: Socket): string =>
+  `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
+
 /** The incoming connections that are not authenticated yet. Outsiders evict their own, and not those of writers. */
 export class Handshakes {
   /** Socket → its origin, oldest first. Bound: `unauthenticatedMax`, each for `handshakeMs`. */
@@ -25,11 +29,10 @@ export class Handshakes {
   }
 
   /** Ends the handshake of the connection that a TLS socket wraps. */
-  onAuthenticated({ remoteAddress = "", remotePort }: Socket, peer: Author): void {
-    this.#known.set(peer, originOf(remoteAddress));
+  onAuthenticated(socket: Socket, peer: Author): void {
+    this.#known.set(peer, originOf(socket.remoteAddress ?? ""));
     for (const raw of this.#sockets.keys())
-      if (raw.remotePort === remotePort && raw.remoteAddress === remoteAddress)
-        this.#sockets.delete(raw);
+      if (endsOf(raw) === endsOf(socket)) this.#sockets.delete(raw);
   }
 
   close(): void {

@@ -1,6 +1,7 @@
 import { type KeyObject, X509Certificate } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createConnection, type Socket } from "node:net";
+import { setImmediate } from "node:timers/promises";
 import { connect, createServer, type Server, type TLSSocket } from "node:tls";
 import {
   type Author,
@@ -236,7 +237,9 @@ export class Links {
     for (const socket of this.#connecting) socket.destroy();
     this.#handshakes.close();
     for (const link of this.#links.values()) link.socket.destroy();
-    await new Promise<void>((resolve) => this.#server.close(() => resolve()));
+    // This frees the port at once. Its callback would wait for every connection, and so for peers.
+    this.#server.close();
+    await setImmediate();
   }
 
   #isBanned(peer: Author): boolean {

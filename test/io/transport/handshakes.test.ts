@@ -22,3 +22,14 @@ for (const [name, addressOf, isKnown] of [
     assert.equal(writer.destroyed, false);
     assert.equal(all.filter(({ destroyed }) => !destroyed).length, 64);
   });
+
+test("authenticating one connection does not spare another one from the same port", () => {
+  const to = (value: string) =>
+    Object.defineProperty(from("198.51.100.1"), "localAddress", { value });
+  const [idle, real] = [to("192.0.2.1"), to("192.0.2.2")];
+  const handshakes = new Handshakes();
+  for (const socket of [idle, real]) handshakes.add(socket);
+  handshakes.onAuthenticated(to("192.0.2.2"), Author(0));
+  handshakes.close();
+  assert.deepEqual([idle.destroyed, real.destroyed], [true, false]);
+});
