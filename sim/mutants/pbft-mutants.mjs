@@ -170,6 +170,12 @@ export const pbftMutants = [
     test: "core/pbft/latency",
   },
   tested("a slow source stays last for ever", "nowMs >= atMs + measuredForMs", "false", "fetcher"),
+  scripted(
+    "bytes are ordered at any rate while a writer lags",
+    "isSlow ? request.wire.length : 0",
+    "0",
+    "dissemination",
+  ),
   scripted("a vote does not move the guard", "this.#moveGuard(guardOf(action.vote));", "", "voter"),
   scripted(
     "a writer prepares without the requests",

@@ -127,6 +127,8 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord>;
   /** The batch that `record` completes, from its parts in order. It has no tickets. */
   batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch;
+  /** Whether a restart can do without this record once a batch has it as a part. `batchOf` must then accept no parts too. */
+  isOnlyPart?(record: LogRecord): boolean;
   /** The payload in a record, which may still be ordered after a restart. A host keeps the content that it names. */
   payloadOf?(record: LogRecord): readonly Segment[];
   /** False if the guard is ahead of the log, which then lost something that the writer signed. */

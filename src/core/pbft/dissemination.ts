@@ -9,7 +9,7 @@ import type { Outbox } from "./outbox.ts";
 import { OwnRequests } from "./own-requests.ts";
 import type { Peer, Peers } from "./peers.ts";
 import { PushWindow } from "./push-window.ts";
-import { RateLimit } from "./rate-limit.ts";
+import { lagHeights, RateLimit } from "./rate-limit.ts";
 import { readRequestRecord } from "./records.ts";
 import {
   isLarge,
@@ -259,9 +259,13 @@ export class Dissemination {
   /** Moves on to the next height. Returns the tickets of this host's submissions in each request. */
   onDecided(header: Header, requests: readonly Request[]): ReadonlyMap<Request, readonly number[]> {
     this.table.advance(header);
-    const { outbox, checksOf } = this.#deps;
-    for (const request of requests)
-      this.#rateLimit.onOrdered(request.author, checksOf(segmentsOf(request)), outbox.nowMs);
+    const { outbox, checksOf, peers } = this.#deps;
+    const isSlow = peers.ready.some(({ decided }) => decided < header.index - lagHeights);
+    for (const request of requests) {
+      const slowBytes = isSlow ? request.wire.length : 0;
+      const cost = { checks: checksOf(segmentsOf(request)), slowBytes };
+      this.#rateLimit.onOrdered(request.author, cost, outbox.nowMs);
+    }
     return new Map(requests.map((one) => [one, this.own.onOrdered(one, outbox.nowMs)]));
   }
 }

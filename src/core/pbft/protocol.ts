@@ -39,6 +39,7 @@ export function sequentialProtocol(
       ),
     readRecord: (type, bytes) => readRecord(type, bytes, config),
     batchOf,
+    isOnlyPart: (record) => (record as PbftRecord).kind === "request",
     payloadOf: (record) =>
       (record as PbftRecord).kind === "request"
         ? segmentsOf((record as RequestRecord).request)

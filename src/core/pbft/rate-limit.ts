@@ -4,10 +4,22 @@ import type { Author } from "../base/index.ts";
 const checksPerSecond = 2000;
 /** The checks that a writer can save up while it is idle. */
 const burstChecks = 1024;
+/** What a writer can order while another one lags, in bytes per millisecond. The longest request takes half a timeout. */
+const slowBytesPerMs = 1000;
+/** A linked writer lags if it is more heights behind than this. */
+export const lagHeights = 16;
+
+/** What a request costs the other writers. */
+interface Cost {
+  readonly checks: number;
+  /** Its length if a writer lags, otherwise 0. */
+  readonly slowBytes: number;
+}
 
 /**
  * Limits the work that each writer can order. A request is ordered far faster than it is executed, and a quorum that keeps
- * up may include the faulty writers. So the limit depends on nobody's lag.
+ * up may include the faulty writers. So the limit on checks depends on nobody's lag. That on bytes applies as soon as any
+ * writer lags: the faulty ones could otherwise leave it far behind, and then make the others wait for it.
  */
 export class RateLimit {
   readonly #msPerCheck: number;
@@ -19,10 +31,11 @@ export class RateLimit {
   }
 
   /** No debt outlasts the next request, so a host that has caught up does not keep others waiting. */
-  onOrdered(author: Author, checks: number, nowMs: number): void {
+  onOrdered(author: Author, { checks, slowBytes }: Cost, nowMs: number): void {
     const savedMs = nowMs - burstChecks * this.#msPerCheck;
     const fromMs = Math.min(nowMs, Math.max(savedMs, this.readyMs(author)));
-    this.#paidUntilMs.set(author, fromMs + checks * this.#msPerCheck);
+    const costMs = Math.max(checks * this.#msPerCheck, slowBytes / slowBytesPerMs);
+    this.#paidUntilMs.set(author, fromMs + costMs);
   }
 
   /** From when this host names a writer's next request, or accepts a header that does. */

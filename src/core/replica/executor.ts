@@ -233,6 +233,13 @@ export class Executor {
     return effects.length === 0 ? [] : [...effects, ...this.#requestDeferred()];
   }
 
+  /** Accepts all batches up to this index, which only the write-ahead log has. */
+  deferUpTo(index: number): readonly ExecutorEffect[] {
+    if (this.isOver || index <= Math.max(this.#lastQueued, this.#deferredTo)) return [];
+    this.#deferredTo = index;
+    return this.#requestDeferred();
+  }
+
   /** Leaves a batch in the write-ahead log, and remembers this host's tickets in it. */
   #defer({ index, payloads }: AcceptedBatch): readonly ExecutorEffect[] {
     const last = Math.max(this.#lastQueued, this.#deferredTo);

@@ -55,10 +55,7 @@ export class FollowerHost {
     this.#verifier = verifier;
     this.#until = options.until;
     this.#executor = new Executor(recovery.state, mirrorConfigOf(network, verifier), options.view);
-    this.#replayed = batchesToReplay(recovery, network.consensus);
-    this.#last = this.#replayed.at(-1) ?? recovery.state.commit;
-    const executed = recovery.state.commit.index;
-    assert(this.#last.index === executed + this.#replayed.length, "the log continues the state");
+    ({ batches: this.#replayed, last: this.#last } = batchesToReplay(recovery, network.consensus));
     if (recovery.due === undefined) return;
     this.#due.set(recovery.due.size, recovery.due);
     this.#executor.rememberDue(recovery.due);
@@ -141,6 +138,7 @@ export class FollowerHost {
     for (const batch of this.#replayed) {
       effects.push(...this.#run(this.#executor.accept(batch)));
     }
+    effects.push(...this.#run(this.#executor.deferUpTo(this.#last.index)));
     const acceptedIndex = this.state.commit.index + this.backlog;
     assert(
       this.#executor.isOver || acceptedIndex === this.#last.index,

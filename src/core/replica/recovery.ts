@@ -1,6 +1,7 @@
 import { assert, defined } from "../base/index.ts";
 import {
   type AcceptedBatch,
+  type BatchPoint,
   type LogRecord,
   type Protocol,
   recordKey,
@@ -22,6 +23,8 @@ export interface Guard {
 export interface HostRecovery {
   /** In write order, from the horizon or the first batch not executed yet, whichever is older. */
   readonly records: readonly LogRecord[];
+  /** If set, `records` lacks the parts of the batches after this one. They are read back when execution reaches them. */
+  readonly partsUntil?: number | undefined;
   readonly state: MirrorState;
   /** The newest checkpoint that was due. */
   readonly due: DueRecord | undefined;
@@ -32,23 +35,33 @@ export interface HostRecovery {
   readonly maySign: boolean;
 }
 
-/** Returns the batches of the write-ahead log that the state has not executed yet. */
+/** The batches of the write-ahead log that the state has not executed yet. */
+export interface Replay {
+  /** Those that are in memory. */
+  readonly batches: readonly AcceptedBatch[];
+  /** The last one in the log; the state's own if there is none. */
+  readonly last: BatchPoint;
+}
+
 export function batchesToReplay(
-  { records, state }: Pick<HostRecovery, "records" | "state">,
+  { records, state, partsUntil = Infinity }: Pick<HostRecovery, "records" | "state" | "partsUntil">,
   protocol: Protocol,
-): AcceptedBatch[] {
+): Replay {
   const byName = new Map<string, LogRecord>();
   const batches: AcceptedBatch[] = [];
+  let last: BatchPoint = state.commit;
   for (const record of records) {
     if (record.name !== undefined) byName.set(recordKey(record.name), record);
     const { batch } = record;
     if (batch === undefined || batch.index <= state.commit.index) continue;
-    const parts = batch.parts.map((name) =>
+    assert(batch.index === last.index + 1, "the log has every batch that the state lacks");
+    const hasParts = batch.index <= partsUntil;
+    const parts = (hasParts ? batch.parts : []).map((name) =>
       defined(byName.get(recordKey(name)), "a part logged before its batch"),
     );
-    const next = (batches.at(-1)?.index ?? state.commit.index) + 1;
-    assert(batch.index === next, "the log has every batch that the state lacks");
-    batches.push(protocol.batchOf(record, parts));
+    const accepted = protocol.batchOf(record, parts);
+    if (hasParts) batches.push(accepted);
+    last = accepted;
   }
-  return batches;
+  return { batches, last };
 }

@@ -112,13 +112,13 @@ export class Replica {
     assert(this.state === this.#recovery.state, "a replica starts before it executes anything");
     if (due !== undefined) this.#executor.rememberDue(due);
     const effects = due === undefined ? [] : this.#fromCosigning(this.#cosigning.onDue(due, nowMs));
-    const batches = batchesToReplay(this.#recovery, this.#protocol);
+    const { batches, last } = batchesToReplay(this.#recovery, this.#protocol);
     for (const batch of batches) {
       effects.push(...this.accept(batch, nowMs));
     }
-    const last = this.#recovery.state.commit.index + batches.length;
+    effects.push(...this.#fromExecutor(this.#executor.deferUpTo(last.index), nowMs));
     const acceptedIndex = this.state.commit.index + this.backlog;
-    assert(this.#executor.isOver || acceptedIndex === last, "the log is replayed to its end");
+    assert(this.#executor.isOver || acceptedIndex === last.index, "the log is replayed to its end");
     return effects;
   }
 

@@ -10,6 +10,8 @@ import { messageKinds } from "../mirror/index.ts";
 const workMax = 16_384;
 /** A message may ask for one signature check with this many bytes. */
 const bytesPerCheck = 128;
+/** Decoding this many segments at each use takes as long as a check. */
+const segmentsPerCheck = 64;
 
 /**
  * Estimates the work of the batches that this host or a quorum has yet to execute. Ordering a message is much cheaper than
@@ -65,7 +67,7 @@ export class UncertifiedWork {
 
 /** Estimates the signature checks that executing some segments may cost. */
 export function checksOf(segments: readonly Segment[]): number {
-  let work = 0;
+  let work = Math.floor(segments.length / segmentsPerCheck);
   for (const segment of segments) {
     if (segment.kind === messageKinds.application) continue;
     work += messageCount(segment);

@@ -271,6 +271,31 @@ test("a request waits for the checks of its writer's previous one, beyond a burs
   assert.equal(writer.count("prepare"), 2);
 });
 
+for (const [behind, isSlowed] of [
+  [16, false],
+  [17, true],
+] as const)
+  test(`while a peer is ${behind} heights behind, bytes are ${isSlowed ? "" : "not "}limited`, () => {
+    const writer = new Subject(3);
+    let last = genesis;
+    // Ten requests of 64 kB exceed the burst. Writer 3 leads neither the last height nor the next.
+    for (let number = 1; number <= 28; number++) {
+      for (const peer of [0, 2]) writer.status(peer, { decided: number - 1 });
+      writer.status(1, { decided: Math.max(0, number - behind) });
+      const parts = [writer.request(2, { number, bytes: 64_000 })];
+      last = nextHeader(last, { round: 0, tsMs: writer.nowMs, parts }, config);
+      const votes = [0, 1, 2].map((author) => ballot(author, "commit", last));
+      const certificate = { ...ballot(0, "commit", last), signatures: votes };
+      writer.from(0, { type: "decision", header: last, certificate });
+    }
+    assert.equal(writer.consensus.horizon, 28);
+    const before = writer.count("prepare");
+    writer.propose([writer.request(2, { number: 29 })], { last });
+    assert.equal(writer.count("prepare"), before + (isSlowed ? 0 : 1));
+    writer.wait(80);
+    assert.equal(writer.count("prepare"), before + 1);
+  });
+
 test("links have a lower limit, except before version 6, where ranges travel on them", () => {
   const limitIn = (version: number) => protocol.linkBytesMax?.({ protocol: version });
   assert.deepEqual([limitIn(5), limitIn(6)], [undefined, 12 * 2 ** 20]);

@@ -5,6 +5,7 @@ import {
   assert,
   bigEndian,
   defined,
+  detachView,
   type Result,
   unreachable,
 } from "../../../core/base/index.ts";
@@ -53,6 +54,7 @@ import { LogIndex } from "./log/log-index.ts";
 import { readNamedRecords } from "./log/named-records.ts";
 import { PastBatches } from "./log/past-batches.ts";
 import { decodeLogPosition, encodeLogPosition, isBefore } from "./log/positions.ts";
+import { RestartRecords } from "./log/restart-records.ts";
 import { lastCertified, lastDue, readMirrorState } from "./stored-state.ts";
 
 /** A peer's request that is served from the write-ahead log. */
@@ -356,7 +358,7 @@ export class HostStore {
         `the state in ${join(this.#directory, "state")} cannot be decoded: ${decoded.error.detail}`,
       );
     const state = decoded?.value ?? initialState(network);
-    const records = await this.#readLog(network.consensus, state.commit.index);
+    const { records, partsUntil } = await this.#readLog(network.consensus, state.commit.index);
     // A sole writer has no peer to query after a failed write. It sent only what it had synced, so the guard and the
     // log decide alone.
     const mustQueryPeers =
@@ -375,6 +377,7 @@ export class HostStore {
     this.#mayHaveSignedMore = !maySign;
     return {
       records,
+      partsUntil,
       state,
       due: lastDue(this.state),
       certified: lastCertified(this.state),
@@ -383,13 +386,13 @@ export class HostStore {
     };
   }
 
-  async #readLog(protocol: Protocol, executed: number): Promise<readonly LogRecord[]> {
-    const records: LogRecord[] = [];
+  async #readLog(protocol: Protocol, executed: number): Promise<RestartRecords["all"]> {
+    const records = new RestartRecords(protocol, executed);
     let last = executed;
     for await (const logged of this.#log.scan(
       decodeLogPosition(this.state.get(logKeys.replayFrom)),
     )) {
-      const record = this.#unwrapRecord(protocol.readRecord(logged.type, logged.bytes));
+      const record = this.#unwrapRecord(protocol.readRecord(logged.type, detachView(logged.bytes)));
       if (record === undefined) break;
       const { batch } = record;
       if (batch !== undefined && batch.index > executed) {
@@ -397,10 +400,10 @@ export class HostStore {
         last = batch.index;
       }
       this.#index.add(record, logged.position, executed);
-      records.push(record);
+      records.add(record);
     }
     this.#recoveredUntil = last;
-    return records;
+    return records.all;
   }
 
   /**

@@ -1,0 +1,28 @@
+// Tier: quick
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { RestartRecords } from "../../../src/app/host/store/log/restart-records.ts";
+import { limits } from "../../../src/core/base/index.ts";
+import type { LogRecord } from "../../../src/core/consensus/index.ts";
+
+const bytes = new Uint8Array(limits.commitBytesMax / 2);
+const part = (place: number, digest: string): LogRecord => ({
+  type: 1,
+  bytes,
+  name: { place, digest },
+});
+
+test("a restart keeps the parts of the first unexecuted batches, and those that no batch has", () => {
+  const restart = new RestartRecords({ isOnlyPart: ({ type }) => type === 1 }, 1);
+  for (const index of [1, 2, 3, 4, 5]) {
+    restart.add(part(index, "ordered"));
+    if (index === 4) restart.add(part(index, "failed"));
+    restart.add({ type: 2, bytes, batch: { index, parts: [{ place: index, digest: "ordered" }] } });
+  }
+  const { records, partsUntil } = restart.all;
+  assert.deepEqual(
+    records.map(({ name, batch }) => batch?.index ?? `${name?.digest} ${name?.place}`),
+    [1, "ordered 2", 2, "ordered 3", 3, 4, 5, "failed 4"],
+  );
+  assert.equal(partsUntil, 3);
+});
