@@ -44,7 +44,7 @@ const { values, positionals } = parseArgs({
     registers: { type: "string", default: "1000,100000" },
     /** For `readers`: number of readers. */
     readers: { type: "string", default: "60" },
-    /** For `broadcast`: compares consensus algorithms instead; names separated by commas, or `all`. */
+    /** For `broadcast`: compares consensus algorithms instead; names separated by commas, or `all`. For `wan`: one name. */
     consensus: { type: "string" },
     /** For `flood`: the `main.js` of another build, to measure that one instead. */
     program: { type: "string" },
@@ -159,7 +159,7 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
       isSmall,
     }),
   memory: () => benchMemory({ names: values.only?.split(","), keys: Number(values.keys), isSmall }),
-  wan: () => benchWan({ names: values.only?.split(","), isSmall }),
+  wan: () => benchWan({ names: values.only?.split(","), isSmall, consensus: values.consensus }),
   "broadcast-soak": () => benchBroadcastSoak(Number(values.minutes)),
   soak: () =>
     benchSoak(

@@ -15,6 +15,7 @@ import { scenarios } from "./scenarios.ts";
 export interface WanJob {
   readonly names: readonly string[];
   readonly isSmall: boolean;
+  readonly consensus: string | undefined;
   readonly directory: string;
 }
 
@@ -51,7 +52,7 @@ for (const [name, scenario] of scenarios) {
   try {
     const measured = await withPeers(async (peers, directory) => {
       await links.shape();
-      const network = await Network.create(links, join(directory, "net"));
+      const network = await Network.create(links, join(directory, "net"), job.consensus);
       const setting = { links, quality, peers, network, sizes, directory };
       return scenario(setting).finally(() => network.net.stop());
     });

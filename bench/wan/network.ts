@@ -39,11 +39,12 @@ export class Network {
     this.#links = links;
   }
 
-  static async create(links: Links, directory: string): Promise<Network> {
+  static async create(links: Links, directory: string, consensus?: string): Promise<Network> {
     const testnet = await createTestnet({
       directory,
       writers: writers.length,
       readers: readers.length,
+      ...(consensus !== undefined && { consensus }),
     });
     const genesis = JSON.parse(await readFile(testnet.genesisFile, "utf8")) as {
       writers: object[];

@@ -50,15 +50,16 @@ function checkRequirements(): void {
 export async function benchWan(options: {
   readonly names: readonly string[] | undefined;
   readonly isSmall: boolean;
+  readonly consensus?: string | undefined;
 }): Promise<readonly WanRow[]> {
   const known = [...scenarios.keys()];
-  const { names = known, isSmall } = options;
+  const { names = known, isSmall, consensus } = options;
   const unknown = names.find((name) => !scenarios.has(name));
   if (unknown !== undefined)
     throw new Error(`unknown scenario ${unknown}; use one of ${known.join(", ")}`);
   checkRequirements();
   const directory = mkdtempSync(join(tmpdir(), "smalti-wan-"));
-  const job: WanJob = { names, isSmall, directory };
+  const job: WanJob = { names, isSmall, consensus, directory };
   const child = spawn(
     "unshare",
     [...namespaces, process.execPath, conductor, JSON.stringify(job)],
