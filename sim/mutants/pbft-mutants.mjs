@@ -218,6 +218,12 @@ export const pbftMutants = [
   scripted("requests are pushed without a window", ">= windowBytes", ">= Infinity", "push-window"),
   scripted("requests are never confirmed", "number > received", "true", "push-window"),
   scripted("a leader keeps its fast clock", "Math.min(ownMs, earlierMs)", "ownMs", "order-time"),
+  scripted(
+    "a wrong clock and f liars move the time years ahead",
+    "Math.min(offsetMs, limits.clockAheadMs)",
+    "offsetMs",
+    "order-time",
+  ),
   scripted("one clock moves the earliest time", "sorted[f]", "sorted[0]", "order-time"),
   scripted(
     "a leader names a large request that few have",

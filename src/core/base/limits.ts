@@ -135,7 +135,7 @@ export const limits = {
   embargoesMax: 256,
   /** Embargoes of one publisher. An update that begins another one is refused as `busy`. */
   embargoesPerPublisherMax: 16,
-  /** How far a refounding, or the end of an embargo, may be ahead of a host's own clock when the host acts on it. */
+  /** How far a refounding, the end of an embargo, or the time of a new batch under `pbft` may be ahead of a host's own clock when the host acts on it. */
   clockAheadMs: 300_000,
   /** Longest order time until an embargo ends. An update that names a later time is malformed. */
   embargoMs: 31_622_400_000,

@@ -1,3 +1,5 @@
+import { limits } from "../base/index.ts";
+
 /** How far a header's time may be ahead of the clocks, and how far behind them besides the round's timeout. */
 const toleranceMs = { ahead: 1000, behind: 5000 };
 
@@ -13,13 +15,15 @@ export interface ClockRange {
 /**
  * The clocks of the writers, without the f lowest and the f highest. `offsetsMs` says how far each linked peer is ahead
  * of this host. The range lies within the honest clocks, and contains their median on every host. So the writer with the
- * median clock can always propose.
+ * median clock can always propose. Time never goes back, so the range ends soon after this host's own clock: otherwise one
+ * wrong clock and f liars could move it years ahead.
  */
 export function clockRange(wallMs: number, offsetsMs: readonly number[], f: number): ClockRange {
   const sorted = [0, ...offsetsMs].sort((a, b) => a - b);
   // Among so few clocks, only the own one is known to be honest.
   if (sorted.length <= 2 * f) return { low: wallMs, high: wallMs };
-  return { low: wallMs + (sorted[f] ?? 0), high: wallMs + (sorted.at(-1 - f) ?? 0) };
+  const clockOf = (offsetMs = 0): number => wallMs + Math.min(offsetMs, limits.clockAheadMs);
+  return { low: clockOf(sorted[f]), high: clockOf(sorted.at(-1 - f)) };
 }
 
 /**

@@ -23,7 +23,7 @@ export interface Guard {
 export interface HostRecovery {
   /** In write order, from the horizon or the first batch not executed yet, whichever is older. */
   readonly records: readonly LogRecord[];
-  /** If set, `records` lacks the parts of the batches after this one. They are read back when execution reaches them. */
+  /** If set, `records` lacks the parts of later batches than this one, and all but the newest of those. They are read back when execution reaches them. */
   readonly partsUntil?: number | undefined;
   readonly state: MirrorState;
   /** The newest checkpoint that was due. */
@@ -54,8 +54,11 @@ export function batchesToReplay(
     if (record.name !== undefined) byName.set(recordKey(record.name), record);
     const { batch } = record;
     if (batch === undefined || batch.index <= state.commit.index) continue;
-    assert(batch.index === last.index + 1, "the log has every batch that the state lacks");
     const hasParts = batch.index <= partsUntil;
+    assert(
+      !hasParts || batch.index === last.index + 1,
+      "the log has every batch that the state lacks",
+    );
     const parts = (hasParts ? batch.parts : []).map((name) =>
       defined(byName.get(recordKey(name)), "a part logged before its batch"),
     );

@@ -355,6 +355,17 @@ test("a leader whose clock is 3 s fast proposes a time that others accept, whate
   assert.equal(proposal?.header.tsMs, startMs - 2500);
 });
 
+for (const [aheadMs, prepares] of [
+  [300_000, 1],
+  [302_000, 0],
+] as const)
+  test(`if all other clocks are ${aheadMs} ms ahead, a writer sends ${prepares} PREPAREs`, () => {
+    const writer = new Subject(3);
+    for (const peer of [0, 1, 2]) writer.status(peer, { clockMs: startMs + aheadMs });
+    writer.propose([writer.request(2)], { tsMs: startMs + aheadMs });
+    assert.equal(writer.count("prepare"), prepares);
+  });
+
 test("a writer recovers if a peer has accepted a proposal of its own that it does not know", () => {
   const writer = new Subject(0);
   const header = nextHeader(genesis, { round: 0, tsMs: startMs, parts: [] }, config);

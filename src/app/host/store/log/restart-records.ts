@@ -2,16 +2,23 @@ import { limits } from "../../../../core/base/index.ts";
 import { type LogRecord, type Protocol, recordKey } from "../../../../core/consensus/index.ts";
 import type { HostRecovery } from "../../../../core/replica/index.ts";
 
+/** The unexecuted batches that a restart keeps in memory, and the newest batches whose other records it keeps. */
+const batchesMax = { replayed: 256, newest: 16 };
+
+const placeOf = ({ batch, name }: LogRecord): number => batch?.index ?? name?.place ?? Infinity;
+
 /**
- * Collects the records of the write-ahead log that a restart keeps in memory. Any amount of payload may be unexecuted. So
- * it keeps only the parts of the first such batches, if the algorithm does not need the others.
+ * Collects the records of the write-ahead log that a restart keeps in memory. Any number of batches may be unexecuted. So
+ * it keeps only the first of them and the end of the log, if the algorithm does not need the rest.
  */
 export class RestartRecords {
   readonly #protocol: Pick<Protocol, "isOnlyPart">;
   readonly #executed: number;
-  /** Bound: `commitBytesMax` of parts and one batch, and the other records of the log from where reading began. */
-  readonly #records: LogRecord[] = [];
-  /** Bound: those of the open height, and of rounds that have failed. They may still be ordered. */
+  /** Bound: `#replayed`, and the records of twice `batchesMax.newest` batches; the log's if there is no `isOnlyPart`. */
+  #records: LogRecord[] = [];
+  /** Bound: the records of `batchesMax.replayed` batches, with `commitBytesMax` of parts and one batch. */
+  readonly #replayed = new Set<LogRecord>();
+  /** Bound: the parts of the open height, and of rounds that have failed. They may still be ordered. */
   #open: LogRecord[] = [];
   #partBytes = 0;
   #partsUntil: number | undefined;
@@ -22,21 +29,31 @@ export class RestartRecords {
   }
 
   add(record: LogRecord): void {
-    if (this.#protocol.isOnlyPart?.(record) === true) return void this.#open.push(record);
-    if (record.batch !== undefined) this.#closeBatch(record.batch);
-    this.#records.push(record);
+    const isPart = this.#protocol.isOnlyPart?.(record);
+    if (isPart === true) this.#open.push(record);
+    else if (isPart === undefined || record.batch === undefined) this.#records.push(record);
+    else this.#addBatch(record, record.batch);
   }
 
-  #closeBatch({ index, parts: names }: NonNullable<LogRecord["batch"]>): void {
+  #addBatch(record: LogRecord, { index, parts: names }: NonNullable<LogRecord["batch"]>): void {
     const keys = new Set(names.map(recordKey));
     const isPart = ({ name }: LogRecord): boolean =>
       name !== undefined && keys.has(recordKey(name));
     const parts = this.#open.filter(isPart);
-    this.#open = this.#open.filter((record) => !isPart(record));
-    if (index <= this.#executed || this.#partsUntil !== undefined) return;
-    this.#records.push(...parts);
+    this.#open = this.#open.filter((one) => !isPart(one));
+    if (index % batchesMax.newest === 0)
+      this.#records = this.#records.filter(
+        (one) => this.#replayed.has(one) || placeOf(one) > index - batchesMax.newest,
+      );
+    if (index <= this.#executed || this.#partsUntil !== undefined)
+      return void this.#records.push(record);
+    for (const one of [...parts, record]) {
+      this.#records.push(one);
+      this.#replayed.add(one);
+    }
     for (const { bytes } of parts) this.#partBytes += bytes.length;
-    if (this.#partBytes >= limits.commitBytesMax) this.#partsUntil = index;
+    if (this.#partBytes >= limits.commitBytesMax || index - this.#executed >= batchesMax.replayed)
+      this.#partsUntil = index;
   }
 
   get all(): Pick<HostRecovery, "records" | "partsUntil"> {
