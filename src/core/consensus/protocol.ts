@@ -127,7 +127,7 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord>;
   /** The batch that `record` completes, from its parts in order. It has no tickets. */
   batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch;
-  /** Whether a restart can do without this record once a batch has it as a part. If it is defined, `batchOf` accepts no parts too, and a restart needs other records only of the last 16 batches. */
+  /** Whether a restart can do without this record once a batch has it as a part. If it is defined, `batchOf` accepts no parts too, and a restart needs other records only of the last 16 batches, and the last of each type. */
   isOnlyPart?(record: LogRecord): boolean;
   /** The payload in a record, which may still be ordered after a restart. A host keeps the content that it names. */
   payloadOf?(record: LogRecord): readonly Segment[];

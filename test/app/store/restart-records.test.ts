@@ -27,8 +27,9 @@ test("a restart keeps the parts of the first unexecuted batches, and those that 
   assert.equal(partsUntil, 3);
 });
 
-test("of 100 000 small batches, a restart keeps the first 256 and the newest", () => {
+test("of 100 000 small batches, a restart keeps the first 256, the newest, and the last record of each type", () => {
   const restart = new RestartRecords({ isOnlyPart: () => false }, 0);
+  restart.add({ type: 4, bytes, name: { place: 1, digest: "recovery" } });
   for (let index = 1; index <= 100_000; index++) {
     restart.add({ type: 3, bytes, name: { place: index, digest: "vote" } });
     restart.add({ type: 2, bytes, batch: { index, parts: [] } });
@@ -36,6 +37,6 @@ test("of 100 000 small batches, a restart keeps the first 256 and the newest", (
   const { records, partsUntil } = restart.all;
   assert.deepEqual(
     [partsUntil, records.length, records.at(-1)?.batch?.index],
-    [256, 256 + 2 * 16, 100_000],
+    [256, 1 + 256 + 2 * 16, 100_000],
   );
 });

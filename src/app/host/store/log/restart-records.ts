@@ -41,10 +41,7 @@ export class RestartRecords {
       name !== undefined && keys.has(recordKey(name));
     const parts = this.#open.filter(isPart);
     this.#open = this.#open.filter((one) => !isPart(one));
-    if (index % batchesMax.newest === 0)
-      this.#records = this.#records.filter(
-        (one) => this.#replayed.has(one) || placeOf(one) > index - batchesMax.newest,
-      );
+    if (index % batchesMax.newest === 0) this.#dropUpTo(index - batchesMax.newest);
     if (index <= this.#executed || this.#partsUntil !== undefined)
       return void this.#records.push(record);
     for (const one of [...parts, record]) {
@@ -54,6 +51,14 @@ export class RestartRecords {
     for (const { bytes } of parts) this.#partBytes += bytes.length;
     if (this.#partBytes >= limits.commitBytesMax || index - this.#executed >= batchesMax.replayed)
       this.#partsUntil = index;
+  }
+
+  /** The last record of each type stays: one says that the writer is recovering, and is not repeated while it only follows. */
+  #dropUpTo(place: number): void {
+    const lastOfType = new Map(this.#records.map((one) => [one.type, one]));
+    this.#records = this.#records.filter(
+      (one) => this.#replayed.has(one) || placeOf(one) > place || lastOfType.get(one.type) === one,
+    );
   }
 
   get all(): Pick<HostRecovery, "records" | "partsUntil"> {
