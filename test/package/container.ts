@@ -148,10 +148,14 @@ async function containerFor(net: Net, work: string) {
   const mounts = [`--volume=${volume}:/var/lib/smalti`, `--volume=${genesis}:/etc/genesis.json:ro`];
   const run = (...command: string[]) =>
     buildah(work, "run", ...mounts, "reader", "--", "env", ...variables, ...command);
-  const notingPid = ["sh", "-c", 'echo $$ >/var/lib/smalti/pid; exec "$@"', "sh"];
+  // On a busy machine, buildah can lose the output of a program that ends at once.
+  const script = 'echo $$ >/var/lib/smalti/pid; exec "$@" 2>/var/lib/smalti/stderr';
   return {
     volume,
-    start: (...more: string[]) => run(...more, ...notingPid, ...Entrypoint, ...Cmd),
+    start: async (...more: string[]) => {
+      const ran = await run(...more, "sh", "-c", script, "sh", ...Entrypoint, ...Cmd);
+      return { ...ran, stderr: readFileSync(join(volume, "stderr"), "utf8") + ran.stderr };
+    },
     health: () => run(...Healthcheck.Test.slice(1)),
   };
 }
