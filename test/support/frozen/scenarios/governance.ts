@@ -4,6 +4,7 @@ import { defined, limits, type PublicKey } from "../../../../src/core/base/index
 import { patternsDigest, signPolicy } from "../../../../src/core/mirror/index.ts";
 import { joinRequest } from "../../mirror/execution-fuzz/administrators.ts";
 import {
+  put,
   type Scenario,
   type ScriptedWorld,
   sevenWithDual,
@@ -57,6 +58,14 @@ export const governanceScenarios: Readonly<Record<string, Scenario>> = {
     play(world) {
       for (const changes of [1, limits.changesMax]) world.change({ kind: "budget", changes });
       world.endEpoch();
+    },
+  },
+  boundedRepeats: {
+    genesis: soleWriter,
+    play(world) {
+      world.grant([world.ann], ["other"]);
+      const updates = Array.from({ length: 33 }, (_, i) => world.update("tree", [put(`${i}`)]));
+      world.send(...updates.map(({ wire }) => world.message("update", wire)));
     },
   },
   liveResize: {
