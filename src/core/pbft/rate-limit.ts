@@ -18,8 +18,8 @@ interface Cost {
 
 /**
  * Limits the work that each writer can order. A request is ordered far faster than it is executed, and a quorum that keeps
- * up may include the faulty writers. So the limit on checks depends on nobody's lag. That on bytes applies as soon as any
- * writer lags: the faulty ones could otherwise leave it far behind, and then make the others wait for it.
+ * up may include the faulty writers. So the limit on checks depends on nobody's lag. Bytes are limited only while a
+ * writer lags. Otherwise the faulty writers could leave it far behind, and then make the others wait for it.
  */
 export class RateLimit {
   readonly #msPerCheck: number;
