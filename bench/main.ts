@@ -3,6 +3,7 @@ import { algorithms } from "../src/app/shared/genesis/index.ts";
 import { printJson, printLine, printStderr, printTable } from "../src/cli/lib/output.ts";
 import { benchArchive } from "./archive/archive.ts";
 import { benchBroadcast, benchBroadcastSoak } from "./broadcast.ts";
+import { benchBucket } from "./bucket.ts";
 import { benchBytes } from "./bytes/bytes.ts";
 import { benchCache } from "./cache.ts";
 import { benchCommand } from "./command.ts";
@@ -114,6 +115,7 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
       ? benchPackages(5, 1)
       : [...(await benchPackages(1000, 15)), ...(await benchPackages(60_000, 3))],
   export: () => (isSmall ? benchExport(50, 1) : benchExport(5000, 20)),
+  bucket: () => benchBucket(isSmall ? 1 : 200),
   "download-link": () => benchDownloadLink(isSmall ? 20 : 2048),
   trees: () => benchTrees(isSmall ? 10_000 : 1_000_000),
   start: () => benchStart(isSmall ? 5000 : 1_000_000),

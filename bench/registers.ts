@@ -29,7 +29,7 @@ import { type Publisher, publisherOf } from "../test/support/mirror/publisher.ts
 import { RegisterLoad } from "../test/support/registers/register-load.ts";
 import { hasEtcd, startEtcd } from "./etcd.ts";
 
-/** Result of one task. `expectedMs` is what the model of `docs/spec/registers.md` predicts. */
+/** Result of one task. `expectedMs` is what `phaseMs` predicts for its phases. */
 export interface RegisterRow {
   readonly task: string;
   readonly writers: number;
@@ -122,7 +122,10 @@ async function measureAlone(
   const { quorum } = publisher.trust.network;
   const expected = {
     read: phaseMs(exchanges.read, quorum),
-    write: phaseMs(exchanges.prepare, quorum) + phaseMs(exchanges.write, quorum, writers),
+    write:
+      phaseMs(exchanges.read, quorum) +
+      phaseMs(exchanges.prepare, quorum) +
+      phaseMs(exchanges.write, quorum, writers),
   };
   const rows: RegisterRow[] = [];
   for (const [kind, writes] of [

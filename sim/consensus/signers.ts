@@ -1,7 +1,9 @@
 // Counts the writers that have signed something. The product verifies the same signatures, so none of its verdicts is used.
+
 import { read } from "../../src/core/codec/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
 import type { Certificate } from "../../src/core/consensus/index.ts";
+import { signingBytes, taggedDigest } from "../../src/core/crypto/index.ts";
 import {
   blockSigningBytes,
   dagConfigOf,
@@ -60,6 +62,13 @@ function readDagVotes(bytes: Uint8Array, network: Network): Votes | undefined {
   return { index, digest, signed };
 }
 
+/** After a refounding, a signature may also cover the hop that opened its epoch. */
+function signedForms(message: Uint8Array, { opening }: Network): readonly Uint8Array[] {
+  if (opening === undefined) return [message];
+  const bound = taggedDigest("opening", Buffer.concat([Buffer.from(opening, "hex"), message]));
+  return [message, signingBytes("opening", bound)];
+}
+
 /** Returns the commit that a certificate is for and how many writers vouch for it, or `undefined` if it cannot be read. */
 export function countSigners(
   { bytes }: Certificate,
@@ -68,7 +77,10 @@ export function countSigners(
   const isDag = network.configuration.consensus.algorithm === "dag";
   const isValid = ({ author, message, signature }: Signed): boolean => {
     const key = network.writers[author]?.blockKey;
-    return key !== undefined && signatures.verifier.verify(key, message, signature);
+    const forms = signedForms(message, network);
+    return (
+      key !== undefined && forms.some((form) => signatures.verifier.verify(key, form, signature))
+    );
   };
   // The certificates of both forms of PBFT look alike, and are valid in at most one.
   const readings = (isDag ? [readDagVotes] : [readPipelinedVotes, readSequentialVotes])

@@ -8,8 +8,8 @@ import type { EpochHost } from "./epoch-host.ts";
 import type { EpochWorld } from "./epoch-world.ts";
 
 /**
- * Refounds the network from the newest checkpoint that any of the `survivors` has. The writers among them stay, and new
- * hosts join. `back` selects a checkpoint that many entries earlier, as happens when administrators query too few
+ * Refounds the network from the newest checkpoint that any of the `survivors` has. The writers among them stay with
+ * fresh keys, as do the `absent` ones, and new hosts join. `back` selects a checkpoint that many entries earlier, as happens when administrators query too few
  * hosts. With `isLost` false the other writers keep running, and the survivors become a second network of the same
  * name.
  */
@@ -18,10 +18,12 @@ export function refound(
   survivors: readonly EpochHost[],
   {
     joining,
+    absent = [],
     back = 0,
     isLost = true,
   }: {
     readonly joining: readonly EpochHost[];
+    readonly absent?: readonly EpochHost[];
     readonly back?: number;
     readonly isLost?: boolean;
   },
@@ -38,9 +40,14 @@ export function refound(
   const isUsable = verifyLastCheckpoint({ network, verifier: world.verifier }, head.note).ok;
   assert(isUsable, "an epoch that certified nothing begins with a checkpoint");
   const last = defined(new Archive(state, network).lastCommit(head), "a checkpoint has a commit");
-  const staying = network.configuration.members.filter(({ name }) =>
-    survivors.some((host) => host.name === name),
-  );
+  const staying = network.configuration.members.flatMap((member) => {
+    const host = [...survivors, ...absent].find(({ name }) => name === member.name);
+    if (host === undefined) return [];
+    const pair = `${host.name} refounding ${epoch + 1}`;
+    const keyOf = (role: string) => world.signer(`${pair} ${role}`).publicKey;
+    host.keys.add(pair);
+    return { ...member, blockKey: keyOf("block"), cosignKey: keyOf("cosign") };
+  });
   const isStaying = ({ name }: EpochHost): boolean =>
     staying.some((member) => member.name === name);
   // If there are too few new hosts, readers become writers, provided they still have the keys to sign a request to
@@ -80,4 +87,23 @@ export function refound(
     host.configured = survivors.map(({ name }) => `http://${name}`);
     void host.boot();
   }
+}
+
+/**
+ * Two documents give one epoch number to two committees. The writer `stray` is in both, with the same keys, and accepts
+ * the one in which it is alone. The committees then meet, and the operators discard that one.
+ */
+export async function refoundWithRival(
+  world: EpochWorld,
+  survivors: readonly EpochHost[],
+  { joining, stray }: { readonly joining: readonly EpochHost[]; readonly stray: EpochHost },
+): Promise<void> {
+  const others = survivors.filter((host) => host !== stray);
+  for (const other of [...others, ...joining]) world.links.cut(stray, other);
+  refound(world, [stray], { joining: [], isLost: false });
+  refound(world, others, { joining, absent: [stray] });
+  await world.run(30_000);
+  world.links.heal();
+  await world.run(20_000);
+  for (const host of world.branchedHosts) host.destroy();
 }

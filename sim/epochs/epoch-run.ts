@@ -10,7 +10,7 @@ import { refoundLiveCommittee } from "./epoch-contest.ts";
 import { forgeWithOldKeys } from "./epoch-forger.ts";
 import type { EpochHost } from "./epoch-host.ts";
 import { probeNetwork } from "./epoch-probe.ts";
-import { refound } from "./epoch-refound.ts";
+import { refound, refoundWithRival } from "./epoch-refound.ts";
 import { EpochReplayer } from "./epoch-replayer.ts";
 import { runAbsence, sendBulk } from "./epoch-return.ts";
 import { consensusFor, EpochWorld } from "./epoch-world.ts";
@@ -193,6 +193,11 @@ class EpochRun {
     const survivors = world.hosts.filter(
       ({ store, isDestroyed }) => store !== undefined && !isDestroyed,
     );
+    const [stray, other] = members.filter(isSurvivor);
+    if (stray && other && this.#faulty.length === 0 && this.#random.below(2) === 0) {
+      this.drawn.add("two rival documents");
+      return refoundWithRival(world, survivors, { joining, stray });
+    }
     refound(world, survivors, { joining });
     this.drawn.add("the committee is lost, and the network founded anew");
     if (this.#random.below(2) === 0) this.#injectFault();

@@ -40,6 +40,7 @@ export class SimBlobStore implements BlobStore {
     onAdded: () => undefined,
     add: () => undefined,
     probe: async () => undefined,
+    scrub: async () => undefined,
     size: () => undefined,
     all: () => Readable.from([]),
     recheck: async (digest) => this.has(digest),

@@ -28,6 +28,11 @@ export class SimStateStore implements StateStore {
     return this.#entries.get(key);
   }
 
+  /** The value that survives any power cut. */
+  durableValue(key: string): Uint8Array | undefined {
+    return this.#durable.get(key);
+  }
+
   write(...parts: readonly Iterable<readonly [string, StateValue]>[]): void {
     const batch: Batch = parts
       .flatMap((entries) => [...entries])

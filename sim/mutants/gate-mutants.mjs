@@ -276,8 +276,8 @@ export const gateMutants = [
     test: "core/pipelined-pbft/pbft-lost-disk",
   },
   {
-    file: "app/host/content/attempt-limit.js",
-    find: "!this.#options.isNeeded(digest)",
+    file: "app/host/content/obsolete-fetch.js",
+    find: '!isNeeded(digest, "best-effort")',
     put: "false",
     says: "a source holds a host with a file that was taken down",
     test: "app/content/held-transfers",
@@ -299,8 +299,8 @@ export const gateMutants = [
   },
   {
     file: "app/host/content/source-transfers.js",
-    find: 'if (!isNeeded(digest, "best-effort"))',
-    put: "if (false)",
+    find: ' || !isNeeded(digest, "best-effort")',
+    put: "",
     says: "a reader goes on fetching the parts of a file that was taken down",
     test: "app/content/content-swarm",
   },
@@ -897,7 +897,7 @@ export const gateMutants = [
   },
   {
     file: "io/storage/cold-files.js",
-    find: 'this.#index.set(name, "remove");\n        // The erasure',
+    find: 'this.#index.set(name, "unconfirmed");\n        // The erasure',
     put: "// The erasure",
     says: "a bucket: an unconfirmed upload is forgotten",
     test: "io/storage/bucket-mishaps",

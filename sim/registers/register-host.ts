@@ -6,10 +6,14 @@ import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import {
   decodeRecord,
   decodeRequest,
+  isLater,
+  type RegisterRecord,
+  type RegisterRequest,
   RegisterServer,
   RegisterStore,
   type RegisterView,
   type RegisterWrites,
+  registerKeys,
   respondToTransfer,
   signProposal,
   storedWire,
@@ -30,6 +34,7 @@ export interface RegisterWorldContext {
     onEpoch: (epoch: number) => void,
   ): RegisterTransport;
   sleep(ms: number): Promise<void>;
+  onViolation(detail: string): void;
 }
 
 /** Byzantine behaviours of a register server. */
@@ -43,8 +48,16 @@ export const registerLies = [
    * Claims that it keeps nothing of earlier epochs, as hosts do once others have everything, and returns an empty list.
    */
   "denying",
+  /** Serves its registers to a transfer, but each value only after almost three seconds. */
+  "stalling",
+  /** Hands every record that a client sends to the transfers at once, in a page that it never completes. */
+  "feeding",
+  /** Refuses every proposal a little later, with the newest record that a client has sent. */
+  "refusing",
 ] as const;
 export type RegisterLie = (typeof registerLies)[number];
+
+const stallMs = 2700;
 
 /** Registers for which a forger invents records. */
 const forgedNames = ["debian/stable", "notice", "lease"];
@@ -60,6 +73,8 @@ export class RegisterHost {
   readonly name: string;
   readonly #world: RegisterWorldContext;
   readonly store: SimStateStore;
+  /** The records that clients have sent to a Byzantine server. */
+  readonly #fed = new SimStateStore(() => undefined);
   #replica: RegisterReplica | undefined;
   #byzantine: { readonly behaviour: RegisterLie; readonly view: RegisterView } | undefined;
   incarnation = 0;
@@ -85,6 +100,20 @@ export class RegisterHost {
 
   get isReady(): boolean {
     return this.#byzantine !== undefined || this.#replica?.isReady === true;
+  }
+
+  /** Whether it would report `transferred` in this epoch. A Byzantine server always does. */
+  isCompleteIn(epoch: number): boolean {
+    return this.isByzantine || (this.epoch === epoch && this.#replica?.isComplete === true);
+  }
+
+  /** Whether it is honest, and has the writes from before an epoch by its own account. */
+  claimsWritesBefore(epoch: number): boolean {
+    return this.epoch >= epoch && this.#replica?.isReady === true && (this.joined ?? 0) >= epoch;
+  }
+
+  removeAll(): void {
+    void this.#replica?.removeAll();
   }
 
   member(epoch: number): Member {
@@ -172,7 +201,7 @@ export class RegisterHost {
 
   /** Turns the host into a Byzantine server that has its state and keys. */
   corrupt(behaviour: RegisterLie): void {
-    const isFrozen = behaviour === "frozen" || behaviour === "misleading";
+    const isFrozen = ["frozen", "misleading", "stalling"].includes(behaviour);
     const stored = new Map(isFrozen ? this.store.backup() : []);
     for (const name of behaviour === "forging" ? forgedNames : [])
       for (const [key, value] of this.#forge(name)) if (value !== undefined) stored.set(key, value);
@@ -231,19 +260,46 @@ export class RegisterHost {
   }
 
   async respond(wire: Uint8Array): Promise<RegisterResponse | undefined> {
-    if (this.#byzantine !== undefined) return this.#respondFalsely(wire, this.#byzantine);
+    const request = decodeRequest(wire);
+    const query = request.ok ? request.value : undefined;
+    if (this.#byzantine !== undefined) {
+      const isStalled = this.#byzantine.behaviour === "stalling" && query?.kind === "fetch";
+      if (isStalled) await this.#world.sleep(stallMs);
+      if (this.#byzantine.behaviour === "refusing") await this.#world.sleep(100);
+      return this.#respondFalsely(wire, this.#byzantine);
+    }
     if (this.#replica === undefined) return { refused: "ECONNREFUSED" };
+    const { incarnation } = this;
     const response = await this.#replica.respond(wire);
+    if (response.ok && query?.kind === "write" && incarnation === this.incarnation)
+      this.#checkDurable(query.record);
     return response.ok ? response.value : { refused: response.error.code };
+  }
+
+  #feed(record: RegisterRecord): void {
+    const scratch = new RegisterStore(this.#fed);
+    scratch.putRecord(record);
+    this.#fed.write(scratch.writes);
+    const invalid = this.#fed.get(registerKeys.newest(record.name));
+    this.#fed.write([[registerKeys.newest("~"), invalid]]);
+  }
+
+  #checkDurable({ name, at }: RegisterRecord): void {
+    const get = (key: string): Uint8Array | undefined => this.store.durableValue(key);
+    const stored = new RegisterStore({ get, range: () => [], keys: () => [] }).currentHeader(name);
+    if (stored === undefined || isLater(at, stored.at))
+      this.#world.onViolation(`${this.name} acknowledged ${name} before it was on its disk`);
   }
 
   #respondToTransfer(
     request: Parameters<typeof respondToTransfer>[1],
-    view: RegisterView,
+    { behaviour, view }: { behaviour: RegisterLie; view: RegisterView },
   ): RegisterResponse {
+    if (behaviour === "denying" && request.sourceEpoch < request.epoch)
+      return { refused: "NOT_FOUND" };
     const { group } = this.#world.network(0);
     const signer = this.#world.signer(`${this.name} node`);
-    return respondToTransfer(view, request, {
+    return respondToTransfer(behaviour === "feeding" ? this.#fed : view, request, {
       group,
       author: this.#authorIn(request.sourceEpoch) ?? 0,
       signer,
@@ -259,22 +315,29 @@ export class RegisterHost {
     if (behaviour === "silent" || !request.ok) return undefined;
     const query = request.value;
     const { epoch } = query;
+    if (query.kind === "write") this.#feed(query.record);
     if (query.kind === "inventory" || query.kind === "fetch")
-      return behaviour === "denying" && query.sourceEpoch < epoch
-        ? { refused: "NOT_FOUND" }
-        : this.#respondToTransfer(query, view);
+      return this.#respondToTransfer(query, { behaviour, view });
     const author = this.#authorIn(epoch);
     if (author === undefined || epoch < this.erasedBelow.epoch) return { refused: "NOT_A_WRITER" };
     const server = new RegisterServer({
       network: this.#world.network(epoch),
       author,
       verifier: this.#world.verifier,
-      view,
+      view: behaviour === "refusing" ? this.#fed : view,
       signer: this.#world.signer(`${this.name} cosign ${epoch}`),
       mayWrite: () => true,
     });
-    const handled = server.handle(query);
+    const handled = server.handle(behaviour === "refusing" ? asRead(query) : query);
     const reply = handled.ok ? server.sign([handled.value.reply])[0] : undefined;
     return reply ?? { refused: handled.ok ? "" : handled.error.code };
   }
+}
+
+/** The response to a read looks like the refusal of a proposal. */
+function asRead(request: RegisterRequest): RegisterRequest {
+  const { epoch, nonce } = request;
+  return request.kind === "prepare"
+    ? { kind: "read", epoch, nonce, name: request.proposal.name }
+    : request;
 }

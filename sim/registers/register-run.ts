@@ -3,13 +3,14 @@ import type { Signer } from "../../src/core/crypto/index.ts";
 import {
   isLater,
   type RegisterRecord,
+  RegisterStore,
   type Timestamp,
   zeroTimestamp,
 } from "../../src/core/register/index.ts";
 import { describeError, type RegisterCheck } from "../kernel/checks.ts";
 import { isLinearizable, type Operation } from "../kernel/linearizable.ts";
 import { ByzantineRegisterClient, registerAttacks } from "./byzantine-register-client.ts";
-import { registerLies } from "./register-host.ts";
+import { type RegisterHost, registerLies } from "./register-host.ts";
 import { RegisterWorld } from "./register-world.ts";
 
 /** An operation of a client, with its result. */
@@ -42,11 +43,11 @@ const convergeMs = 60_000;
 
 /**
  * Runs one seed: clients read and write despite Byzantine servers, crashes, lost messages and new epochs. The history
- * that they observe must be linearizable.
+ * that they observe must be linearizable. Even seeds concentrate on the transfer to new writers.
  */
 export async function runRegisters(seed: number): Promise<RegisterOutcome> {
   const run = new RegisterRun(seed);
-  await run.runFaultPhase();
+  await (seed % 2 === 0 ? run.runReplacements() : run.runFaultPhase());
   await run.runHealedPhase();
   run.checkHistory();
   const { world, drawn, history, violation } = run;
@@ -65,6 +66,9 @@ class RegisterRun {
   readonly drawn = new Set<string>();
   readonly history: ClientOperation[] = [];
   readonly #random: Prng;
+  readonly #names = [...names];
+  /** A write for each name and epoch. */
+  readonly #acknowledged = new Map<string, { name: string; at: Timestamp; epoch: number }>();
   #logicalTime = 0;
   #value = 0;
   #isBusy = true;
@@ -74,6 +78,7 @@ class RegisterRun {
   constructor(seed: number) {
     this.world = new RegisterWorld(seed);
     this.world.onThrown = (error) => this.#fail("I21", describeError(error));
+    this.world.onViolation = (detail) => this.#fail("R", detail);
     this.#random = new Prng(seed ^ 0x4e9);
   }
 
@@ -106,6 +111,77 @@ class RegisterRun {
       if (this.#draw("two epochs close to one another", 0.2)) this.#beginEpoch();
     }
     await world.run(1000 + this.#random.below(3000));
+  }
+
+  /**
+   * Writers are replaced one by one while one of them lies, and links are held up for seconds. Each round has a name
+   * that is written once, so that no later operation repairs what a transfer has missed.
+   */
+  async runReplacements(): Promise<void> {
+    const { world } = this;
+    const random = this.#random;
+    await world.boot();
+    world.delayMs = 1 + random.below(20);
+    void this.#watchTransfers();
+    void this.#runClient(0);
+    this.#corruptServer();
+    for (let round = 2 + random.below(3); round > 0; round--) {
+      await this.#writeOnce(`once/${round}`);
+      const current = random.shuffled([...world.membersOf(world.newest)]);
+      const newcomer = world.hosts.find(({ joined }) => joined === undefined);
+      const isReplaced = newcomer !== undefined && this.#draw("one is replaced", 0.7);
+      const members = isReplaced ? [...current.slice(1), newcomer] : current;
+      const epochMs = [0, 200, 2000, 8000][random.below(4)] ?? 0;
+      this.#holdLinks(members, [...new Set([...current, ...members])]);
+      world.begin(members, 1 + random.below(2000));
+      await world.run(epochMs);
+      if (this.#draw("a crash", 0.2)) this.#crash();
+    }
+  }
+
+  /** One writer misses the write. */
+  async #writeOnce(name: string): Promise<void> {
+    const { world } = this;
+    if (!this.#draw("a write that one writer misses", 0.7)) return;
+    const [missing] = this.#random.shuffled([...world.membersOf(world.newest)]);
+    const link = `${name} ${missing?.name}`;
+    world.heldUntilMs.set(link, world.nowMs + 20_000);
+    this.#names.push(name);
+    let isDone = false;
+    void this.#operate(
+      name,
+      world.client({ name }),
+      world.signer("publisher of single writes"),
+    ).then(() => {
+      isDone = true;
+    });
+    for (let ms = 0; ms < 1000 && !isDone; ms += 50) await world.run(50);
+  }
+
+  #holdLinks(members: readonly RegisterHost[], sources: readonly RegisterHost[]): void {
+    const { world } = this;
+    for (const member of members) {
+      const share = [0, 0.5, 1][this.#random.below(3)] ?? 0;
+      const untilMs = world.nowMs + this.#random.below(12_000);
+      for (const source of sources)
+        if (!source.isByzantine && this.#random.chance(share))
+          world.heldUntilMs.set(`${member.name} ${source.name}`, untilMs);
+    }
+  }
+
+  /** Has former writers drop their registers, and checks that a new writer that serves has every earlier write. */
+  async #watchTransfers(): Promise<void> {
+    const { world } = this;
+    for (;;) {
+      await world.sleep(100);
+      world.removeTransferred();
+      for (const host of world.membersOf(world.newest))
+        for (const { name, at, epoch } of this.#acknowledged.values()) {
+          const held = new RegisterStore(host.store).currentHeader(name)?.at ?? zeroTimestamp;
+          if (host.claimsWritesBefore(epoch + 1) && isLater(at, held))
+            this.#fail("I13", `${host.name} serves without the write to ${name} of epoch ${epoch}`);
+        }
+    }
   }
 
   #corruptServer(): void {
@@ -158,11 +234,20 @@ class RegisterRun {
   async #runClient(i: number): Promise<void> {
     const { world } = this;
     const client = world.client();
-    const signer = world.signer(`publisher ${i}`);
-    while (this.#isBusy) {
+    const own = world.signer(`publisher ${i}`);
+    const signed = new Set<string>();
+    const sign: Signer["sign"] = (message) => {
+      signed.add(String(message));
+      return own.sign(message);
+    };
+    // Anybody can complete a proposal, so a value with two could appear twice. A failed write may leave one open.
+    for (let hasFailed = false; this.#isBusy; signed.clear()) {
       await world.sleep(this.#random.below(400));
       const name = names[this.#random.below(names.length)] ?? "notice";
-      await this.#operate(name, client, this.#random.chance(0.5) ? undefined : signer);
+      const signer = this.#random.chance(0.5) ? undefined : { publicKey: own.publicKey, sign };
+      if (!(await this.#operate(name, client, signer))) hasFailed = true;
+      if (signed.size > 1 && !hasFailed)
+        this.#fail("I13", `one write to ${name} signed two timestamps`);
     }
   }
 
@@ -180,10 +265,11 @@ class RegisterRun {
     this.history.push(operation);
     this.#pendingCount++;
     try {
-      const result = signer
-        ? client.write(name, Buffer.from(value ?? ""), signer)
-        : client.read(name);
-      this.#complete(operation, (await result).record);
+      const written = signer && (await client.write(name, Buffer.from(value ?? ""), signer));
+      this.#complete(operation, (written ?? (await client.read(name))).record);
+      const epoch = written?.stored.epoch;
+      if (epoch !== undefined)
+        this.#acknowledged.set(`${name} ${epoch}`, { name, at: operation.at, epoch });
       return true;
     } catch (error) {
       if (!(error instanceof CodedError)) this.#fail("I21", describeError(error));
@@ -250,7 +336,7 @@ class RegisterRun {
       const { epoch } = world.newest;
       const members = world.membersOf(world.newest);
       for (const host of members) if (!host.isUp) void host.boot(epoch);
-      if (this.#pendingCount === 0 && members.every((host) => host.isReady && host.epoch === epoch))
+      if (this.#pendingCount === 0 && members.every((host) => host.isCompleteIn(epoch)))
         return this.#probe();
     }
     const states = world.hosts.map(
@@ -262,19 +348,19 @@ class RegisterRun {
   /** Each register must be read, written and read again. */
   async #probe(): Promise<void> {
     const { world } = this;
-    const missing = new Set(names);
+    const missing = new Set(this.#names);
     const probe = async (name: string): Promise<void> => {
       for (const signer of [undefined, world.signer("publisher 0"), undefined])
         if (!(await this.#operate(name, world.client(), signer))) return;
       missing.delete(name);
     };
-    for (const name of names) void probe(name);
+    for (const name of this.#names) void probe(name);
     for (let ms = 0; ms < convergeMs && this.#pendingCount > 0; ms += 500) await world.run(500);
     if (missing.size > 0) this.#fail("I24", `cannot read and write ${[...missing].join(", ")}`);
   }
 
   checkHistory(): void {
-    for (const name of names) {
+    for (const name of this.#names) {
       const fault = findFault(this.history.filter((entry) => entry.name === name));
       if (fault !== undefined) this.#fail("I13", `${name} ${fault}`);
     }

@@ -32,6 +32,13 @@ export class RegisterWorld implements RegisterWorldContext {
     throw error;
   };
 
+  /** Called if an honest server breaks a rule. */
+  onViolation: (detail: string) => void = (detail) => {
+    throw new Error(detail);
+  };
+  /** Until when the requests on a link are held up, by `FROM TO`. */
+  readonly heldUntilMs = new Map<string, number>();
+
   constructor(seed: number, { founders = 4, others = 8 } = {}) {
     this.random = new Prng(seed);
     this.hosts = Array.from(
@@ -138,18 +145,28 @@ export class RegisterWorld implements RegisterWorldContext {
       this.scheduler.after(this.random.below(withinMs), () => void host.advanceTo(epoch));
   }
 
+  /** Former writers drop their registers once a quorum of their epoch has reported that it has everything. */
+  removeTransferred(): void {
+    for (const host of this.hosts) {
+      const network = this.network(host.epoch);
+      const members = this.membersOf(network);
+      const reports = members.filter((member) => member.isCompleteIn(host.epoch)).length;
+      if (!members.includes(host) && reports >= network.quorum) host.removeAll();
+    }
+  }
+
   /** A client that knows the first epoch and learns of later ones from the servers, or never if `isPinned`. */
-  client(options: { readonly isPinned?: boolean } = {}): RegisterClient {
+  client(options: { readonly isPinned?: boolean; readonly name?: string } = {}): RegisterClient {
     const transport = this.clientTransport(options);
     return new RegisterClient({ way: transport, verifier: this.verifier, nowMs: () => this.nowMs });
   }
 
-  clientTransport({ isPinned = false } = {}): RegisterTransport {
+  clientTransport({ isPinned = false, name = "client" } = {}): RegisterTransport {
     let knownEpoch = 0;
     const onEpoch = (epoch: number): void => {
       if (!isPinned) knownEpoch = Math.max(knownEpoch, epoch);
     };
-    return this.createTransport("client", () => knownEpoch, onEpoch);
+    return this.createTransport(name, () => knownEpoch, onEpoch);
   }
 
   createTransport(
@@ -195,8 +212,10 @@ export class RegisterWorld implements RegisterWorldContext {
     });
     aborted.catch(() => undefined);
     const isLost = (): boolean => this.random.below(1000) < this.lossPerThousand;
-    await this.sleep(this.#delay());
-    if (isLost()) return aborted;
+    const heldMs = (this.heldUntilMs.get(`${from} ${server.name}`) ?? 0) - this.nowMs;
+    await this.sleep(Math.max(0, heldMs) + this.#delay());
+    // A held request is dropped once its sender has given up, as with a connection that never opened.
+    if (isLost() || (heldMs > 0 && signal.aborted)) return aborted;
     const response = await this.host(server.name)
       .respond(request)
       .catch((error: unknown) => {

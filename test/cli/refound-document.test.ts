@@ -120,7 +120,7 @@ async function lostNetwork(t: TestContext) {
   const draft = (from: readonly string[]) => sign(anna, { from, keep });
   const countersign = async (document: Refounding, options: object) => {
     await writeFile(file, signRefounding(document, [anna.signer]));
-    return sign(ben, { sign: file, ...options });
+    return sign(ben, { sign: file, yes: true, ...options });
   };
   const honest = await serverWith(baseAt(250));
   return { network, log, leaves, baseAt, serverWith, honest, keep, draft, countersign };

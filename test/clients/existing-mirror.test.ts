@@ -74,8 +74,8 @@ describe("an export behind ordinary servers", () => {
 
   test("a bucket that rclone fills", tier("long"), async (t) => {
     needTools("rclone");
-    const { endpoint, accessKey, secretKey, stop } = await startS3(await mkdtemp(at("s3-")));
-    t.after(stop);
+    const { endpoint, accessKey, secretKey, kill } = await startS3(await mkdtemp(at("s3-")));
+    t.after(kill);
     const env = {
       PATH: process.env["PATH"],
       HOME: net.directory,
@@ -85,17 +85,8 @@ describe("an export behind ordinary servers", () => {
       RCLONE_S3_ACCESS_KEY_ID: accessKey,
       RCLONE_S3_SECRET_ACCESS_KEY: secretKey,
     };
-    // This server offers public reading through its own API only.
-    const { headers } = await fetch(`${endpoint}/auth/v1.0`, {
-      headers: { "x-auth-user": accessKey, "x-auth-key": secretKey },
-    });
-    const url = `${endpoint}/v1/AUTH_test/mirror`;
-    await fetch(url, {
-      method: "PUT",
-      headers: { "x-auth-token": headers.get("x-auth-token") ?? "", "x-container-read": ".r:*" },
-    });
-    await checkMirror(url, () =>
-      must("rclone", ["sync", "--checksum", "--copy-links", at("served/copy"), ":s3:mirror"], {
+    await checkMirror(`${endpoint}/public`, () =>
+      must("rclone", ["sync", "--checksum", "--copy-links", at("served/copy"), ":s3:public"], {
         env,
       }),
     );

@@ -19,6 +19,7 @@ import { flipByte } from "../support/consensus/signed-blocks.ts";
 import { largePath } from "../support/storage/large-files.ts";
 import { fillDisk } from "./disk-faults.ts";
 import { simulated } from "./ground.ts";
+import { obstruct } from "./obstruction.ts";
 import { SoleHost } from "./sole-host.ts";
 
 const past = new Map([["only-in-the-past", "old".repeat(100_000)]]);
@@ -150,6 +151,19 @@ const stories = {
     await rm(largePath(host.data, sha256Text("new".repeat(100_000))));
     await host.publish("u", present);
     assert.equal(await host.get("u/large"), present.get("large"));
+  },
+  async unnoticedDamage(host: SoleHost): Promise<void> {
+    await flipByte(largePath(host.data, sha256Text("new".repeat(100_000))), 200_000, 1);
+    await host.publish("u", present);
+    assert.equal(await host.get("u/large"), present.get("large"));
+  },
+  async stalledUploads(host: SoleHost): Promise<void> {
+    obstruct({
+      host: "w0",
+      tacticFor: (route) => (route.includes("uploads") ? "trickles" : undefined),
+    });
+    const report = await host.remote("check").catch(String);
+    assert.match(report, /w0 does not respond to an upload/);
   },
   async detachedData(host: SoleHost): Promise<void> {
     const away = join(host.home, "away");

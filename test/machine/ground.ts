@@ -9,6 +9,7 @@ import type { Ground } from "../walk/world.ts";
 import { fillDisk, repairDisks, unmount } from "./disk-faults.ts";
 import { play } from "./events.ts";
 import { copyStores, cutOff, MachineHost, newDisks, setClock, smalti, terminate } from "./hosts.ts";
+import { obstruct } from "./obstruction.ts";
 import { favour, newNetwork, newPort } from "./sockets.ts";
 import { resetSourceLiar, sourceLiar } from "./source-liar.ts";
 import { resetTap, tap } from "./tap.ts";
@@ -27,6 +28,7 @@ export const simulated: Ground = {
     repairDisks();
     resetTap();
     resetSourceLiar();
+    obstruct(undefined);
     return play(story);
   },
   failures,
@@ -69,6 +71,7 @@ export const simulated: Ground = {
   favour,
   tap,
   sourceLiar,
+  obstruct,
   terminate,
   backup: async (home) => {
     const [restore, putBack] = [await backup(home), copyStores(join(home, "data"))];

@@ -3,6 +3,10 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { SimStateStore } from "../../sim/index.ts";
+import {
+  createServerMemory,
+  serverMemory,
+} from "../../src/app/client/verify/read/server-memory.ts";
 import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
 import { run } from "../../src/cli/run.ts";
 import { defined } from "../../src/core/base/index.ts";
@@ -11,6 +15,7 @@ import type { Ran } from "../support/hosts/net.ts";
 import { until } from "../support/until.ts";
 import { Life, life, plan, within } from "./events.ts";
 import { openMemoryLinks } from "./links.ts";
+import { isHeldUp } from "./obstruction.ts";
 import { equip, ownOf } from "./process.ts";
 import { connectOnly } from "./sockets.ts";
 import { chance, someMs } from "./time.ts";
@@ -53,6 +58,17 @@ export function copyStores(directory: string): () => void {
 
 // Hosts are unmodified otherwise: `smalti start` runs them.
 Object.assign(defaultPorts, { openLinks: openMemoryLinks, openState } satisfies Partial<HostPorts>);
+
+/** What each process has learned about servers. */
+const memories = new WeakMap<Life, typeof serverMemory>();
+for (const name of ["slow", "trials"] as const)
+  Object.defineProperty(serverMemory, name, {
+    get: () => {
+      const memory = memories.get(life()) ?? createServerMemory();
+      memories.set(life(), memory);
+      return memory[name];
+    },
+  });
 
 /** Interval at which a host that starts is asked whether it serves, milliseconds. */
 const askEveryMs = 20;
@@ -174,6 +190,8 @@ export async function smalti(
     await run(args);
     const { exitCode } = process;
     process.exitCode = undefined;
+    // A real process lasts as long as its requests.
+    while (isHeldUp(own)) await sleep(100);
     return Number(exitCode ?? 0);
   });
   own.end();

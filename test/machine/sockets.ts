@@ -41,6 +41,20 @@ export function limitDownlink(name: string, bytesPerMs: number): void {
   downlinks.set(name, { bytesPerMs, freeAtMs: 0 });
 }
 
+let usualBytesPerMs: number | undefined;
+
+/** Limits the rate at which every process receives from others, until there is a new network. */
+export function limitAllDownlinks(bytesPerMs: number): void {
+  usualBytesPerMs = bytesPerMs;
+}
+
+function downlinkOf(from: Life, to: Life | undefined): ReturnType<typeof downlinks.get> {
+  if (to === undefined || to === from) return undefined;
+  if (usualBytesPerMs !== undefined && !downlinks.has(to.name))
+    limitDownlink(to.name, usualBytesPerMs);
+  return downlinks.get(to.name);
+}
+
 /** Name of a process → bytes that it has written to sockets since it was last cleared. */
 export const sentBytes = new Map<string, number>();
 
@@ -135,8 +149,9 @@ export class MemorySocket extends Duplex {
   override _write(piece: Buffer, _: BufferEncoding, done: (error?: Error) => void): void {
     if (this.connecting) return void this.once("connect", () => this._write(piece, _, done));
     if (this.#isBroken) return done(broken("EPIPE", "write"));
-    const line = downlinks.get(this.#other?.life.name ?? "");
-    if (line === undefined) return this.#transmit(piece, done);
+    const line = downlinkOf(this.life, this.#other?.life);
+    // Node ends a request with an empty write, and mixes up connections if that outlasts the response.
+    if (line === undefined || piece.length === 0) return this.#transmit(piece, done);
     const [segment, rest] = [piece.subarray(0, segmentBytes), piece.subarray(segmentBytes)];
     const next = (): void =>
       rest.length === 0 || this.destroyed ? done() : this._write(rest, _, done);
@@ -215,6 +230,11 @@ export class MemorySocket extends Duplex {
   }
 
   // ── what a socket has besides ──
+
+  /** The process at the other end, unless it has closed the connection. */
+  get peer(): Life | undefined {
+    return this.#other?.destroyed === false ? this.#other.life : undefined;
+  }
 
   get pending(): boolean {
     return this.connecting;
@@ -297,6 +317,7 @@ export function newNetwork(): void {
   favoured = undefined;
   fixedDelayMs = undefined;
   downlinks.clear();
+  usualBytesPerMs = undefined;
   sentBytes.clear();
   listeners.clear();
   ports = firstPort;

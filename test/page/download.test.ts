@@ -19,9 +19,16 @@ const listOf = (bytes: Buffer): Buffer =>
   );
 
 /** Downloads from one mirror for each body. Returns the digest of what would be saved. */
-async function saved(chunks: Buffer | undefined, bodies: readonly Buffer[]): Promise<string> {
+async function saved(
+  chunks: Buffer | undefined,
+  bodies: readonly (Buffer | "trickles")[],
+): Promise<string> {
   const servers = await Promise.all(
-    bodies.map((body) => serve((_, response) => response.end(body))),
+    bodies.map((body) =>
+      serve((_, response) =>
+        body === "trickles" ? response.write(right.subarray(0, -1)) : response.end(body),
+      ),
+    ),
   );
   const sources = servers.map(({ url }) => ({ mirror: url, url }));
   try {
@@ -53,6 +60,12 @@ test("the digest decides a download, whether its chunk list is right, false or m
     assert.equal(await saved(chunks, [...lies, right]), sha256(right));
     await assert.rejects(saved(chunks, lies), { code: "NO_SERVER" });
   }
+});
+
+test("a mirror that holds back the end of a file is overtaken before it times out", {
+  timeout: 20_000,
+}, async () => {
+  assert.equal(await saved(listOf(right), ["trickles", right]), sha256(right));
 });
 
 test("the download script accepts a signature, and none with a changed bit", async () => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { RegisterWorld, runRegisters } from "../../sim/index.ts";
 import type { RegisterHost } from "../../sim/registers/register-host.ts";
-import type { RegisterClient } from "../../src/app/client/registers/index.ts";
+import { RegisterClient } from "../../src/app/client/registers/index.ts";
 import type { Digest } from "../../src/core/base/index.ts";
 import {
   decodeReply,
@@ -104,6 +104,90 @@ describe("simulated registers", () => {
       for (let i = 0; i < 6; i++)
         assert.equal(await textOf(world, world.client()), "precious", `seed ${seed}`);
     }
+  });
+
+  test("a newcomer that lags does not rely on an incomplete writer in a later epoch", async () => {
+    const world = new RegisterWorld(1);
+    await world.boot();
+    const [a, b, incomplete, liar, newcomer] = [0, 1, 2, 3, 4].map((i) => world.host(`h${i}`));
+    assert.ok(a && b && incomplete && liar && newcomer);
+    world.heldUntilMs.set(`client ${incomplete.name}`, Infinity);
+    await within(world, world.client().write("stable", Buffer.from("v"), world.signer("p")));
+    liar.corrupt("forgetful");
+    for (const from of [incomplete, newcomer])
+      for (const to of [a, b]) world.heldUntilMs.set(`${from.name} ${to.name}`, world.nowMs + 5000);
+    world.begin([b, incomplete, liar, newcomer], 1);
+    await world.run(100);
+    newcomer.advanceTo = async () => undefined;
+    world.begin([b, incomplete, liar, newcomer], 1);
+    await world.run(3000);
+    assert.equal(newcomer.isReady, false);
+    await world.run(5000);
+    assert.ok(newcomer.isReady && newcomer.store.get(registerKeys.newest("stable")));
+  });
+
+  test("a write after a refounding outlasts an old record that turns up later", async () => {
+    const world = new RegisterWorld(1);
+    await world.boot();
+    const write = (text: string) =>
+      within(world, world.client().write("stable", Buffer.from(text), world.signer("p")));
+    for (const text of ["old1", "old2", "old3"]) await write(text);
+    const [kept, ...lost] = world.membersOf(world.newest);
+    assert.ok(kept);
+    const newcomers = world.hosts.slice(4, 7);
+    for (const host of [kept, ...lost]) host.crash();
+    world.begin([kept, ...newcomers], 1);
+    Object.assign(world.newest.parent?.at ?? {}, { refounded: { timeMs: 1, signers: [] } });
+    world.clientTransport = () =>
+      world.createTransport(
+        "client",
+        () => 1,
+        () => undefined,
+      );
+    await world.run(40_000);
+    await write("new");
+    void kept.boot(1);
+    await world.run(5000);
+    for (let i = 0; i < 8; i++) assert.equal(await textOf(world, world.client()), "new");
+  });
+
+  test("a write that a faulty server completes early does not appear twice", async () => {
+    const world = new RegisterWorld(1);
+    await world.boot();
+    const transport = world.clientTransport();
+    const proposals = new Set<Digest>();
+    let overtaking: Promise<unknown> | undefined;
+    const ask: typeof transport.ask = async (server, wire, options) => {
+      const request = decodeRequest(wire);
+      if (request.ok && request.value.kind === "prepare") {
+        proposals.add(request.value.proposal.id);
+        const other = async (): Promise<void> => {
+          for (const text of "ab")
+            await world.client().write("stable", Buffer.from(text), world.signer("q"));
+        };
+        overtaking ??= other();
+        await overtaking;
+      }
+      return transport.ask(server, wire, options);
+    };
+    const way = Object.create(transport, { ask: { value: ask } });
+    const client = new RegisterClient({ way, verifier: world.verifier, nowMs: () => world.nowMs });
+    await within(world, client.write("stable", Buffer.from("v"), world.signer("p")));
+    assert.equal(proposals.size, 1, "it signs its value for one timestamp only");
+  });
+
+  test("an old writer that stalls its values does not hold up the transfer", async () => {
+    const world = new RegisterWorld(1);
+    await world.boot();
+    for (let i = 0; i < 8; i++)
+      await within(world, world.client().write(`n${i}`, Buffer.from("v"), world.signer("p")));
+    world.delayMs = 1;
+    world.host("h0").corrupt("stalling");
+    // Its inventory arrives first.
+    for (const to of ["h1", "h2", "h3"]) world.heldUntilMs.set(`h4 ${to}`, world.nowMs + 200);
+    world.begin(world.hosts.slice(4, 8), 1);
+    await world.run(1500);
+    assert.ok(world.host("h4").isReady);
   });
 
   test("a writer that was away becomes complete, although the old ones are turned off", async () => {

@@ -1,4 +1,7 @@
 import { execFile, spawnSync } from "node:child_process";
+import { existsSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { isQuick } from "./scope.ts";
 
@@ -44,12 +47,6 @@ export const packages = {
   ip: ["iproute2"],
   codespell: ["codespell"],
   promtool: ["prometheus"],
-  memcached: ["memcached"],
-  "swift-ring-builder": ["swift"],
-  "swift-proxy-server": ["swift-proxy"],
-  "swift-account-server": ["swift-account"],
-  "swift-container-server": ["swift-container"],
-  "swift-object-server": ["swift-object"],
   "mkfs.ext4": ["e2fsprogs"],
   "apt-cacher-ng": ["apt-cacher-ng"],
   "apt-ftparchive": ["apt-utils"],
@@ -67,7 +64,7 @@ export const packages = {
 /** A tool that tests may ask for. */
 export type Tool = keyof typeof packages;
 
-const has = (tool: Tool): boolean =>
+const has = (tool: string): boolean =>
   spawnSync("sh", ["-c", 'command -v "$0"', tool], { stdio: "ignore" }).status === 0;
 
 /** Which of these tools are not installed. */
@@ -110,6 +107,32 @@ function install(wanted: readonly string[]): void {
       env: environment,
       timeout: 600_000,
     });
+}
+
+/** Tool → its package on conda-forge. Debian has none of these. */
+const condaPackages = { weed: "seaweedfs" } as const;
+
+/** Returns the command of a tool. If it is missing, micromamba installs it below `node_modules`. */
+export function needCondaTool(tool: keyof typeof condaPackages): string {
+  if (has(tool)) return tool;
+  const cache = fileURLToPath(new URL("../../../node_modules/.cache", import.meta.url));
+  const prefix = join(cache, condaPackages[tool]);
+  const path = join(prefix, "bin", tool);
+  const create = ["micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge"];
+  mkdirSync(cache, { recursive: true });
+  // Test files run concurrently. The lock serialises their installations.
+  spawnSync(
+    "flock",
+    [cache, "sh", "-c", 'test -x "$0" || "$@"', path, ...create, condaPackages[tool]],
+    {
+      stdio: ["ignore", process.stderr.fd, "inherit"],
+      timeout: 600_000,
+    },
+  );
+  if (existsSync(path)) return path;
+  throw new Error(
+    `this test needs ${tool} (${condaPackages[tool]}) on the PATH, or micromamba to install it`,
+  );
 }
 
 /** Installs a package of Python from Debian, if it is missing. */

@@ -16,6 +16,8 @@ for (const [story, title] of Object.entries({
   absentContent: "neither a sole writer nor its fsck accepts an empty mount point",
   lostChangeList: "a host says that it cannot execute without a change list",
   unnoticedLoss: "a writer acknowledges no file that only its index has",
+  unnoticedDamage: "a sole writer acknowledges no file whose stored copy is damaged",
+  stalledUploads: "check names a writer that holds up uploads",
   detachedData: "an epoch does not begin in a bare mount point, and fsck does not pass there",
   liftedTakedown: "fsck reports content that is missing after a lift",
   namedTooLate: "a height whose content is gone gets no name",

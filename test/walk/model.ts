@@ -11,7 +11,7 @@ export type ShareLie = "shares" | "scripted shares";
  * How a faulty writer lies. With `backdate`, it puts messages into the first blocks after a pause. With `sources`, it lies
  * about hops, commits and snapshots to hosts that catch up.
  */
-export type Lie = HostFault | ShareLie | "backdate" | "sources";
+export type Lie = HostFault | ShareLie | "backdate" | "sources" | "obstructs";
 
 /** The trees that all steps share. */
 export const trees: readonly string[] = ["t0", "t1", "t2"];

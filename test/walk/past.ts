@@ -788,6 +788,24 @@ const stories: readonly Story[] = [
       { name: "a host misses epochs, and stops as it catches up", seed: 47 },
     ],
   },
+  {
+    says: "two refoundings with one epoch number do not mix",
+    tier: "ci",
+    consensus: "pbft",
+    steps: ["publish", "set a register", "refound with two rival documents", "publish"],
+  },
+  {
+    says: "a committee that was declared lost returns",
+    tier: "ci",
+    consensus: "pbft",
+    steps: ["publish", "set a register", "refound while the committee lives", "publish"],
+  },
+  {
+    says: "a failed split has a way back",
+    tier: "ci",
+    consensus: "dag",
+    steps: ["publish", "set a register", "a split fails, and the network is refounded", "publish"],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

@@ -20,8 +20,8 @@ async function hold(option: string, numbers: readonly number[], processes: numbe
 }
 
 const steps = draws(9, 9, 40);
-/** Short walks with every algorithm, the oldest and the newest protocol version, three writers, and two kinds of liar. */
-const varied = [4, 5, 10, 16];
+/** Short walks with every algorithm, the oldest and the newest protocol version, three writers, and three kinds of liar. */
+const varied = [4, 5, 9, 10, 16];
 const consecutive = Array.from({ length: draws(6, 6, 24) }, (_, i) => i + 1);
 const chosen = [...new Set([...varied, ...consecutive])];
 

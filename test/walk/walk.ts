@@ -7,6 +7,7 @@ import { assertIntact } from "./intact.ts";
 import { assertNobodyFramed, assertNotBackdated, assertWithheld } from "./invariants.ts";
 import { isShareLie, type Lie } from "./model.ts";
 import { Observer } from "./observer.ts";
+import { drawObstruction } from "./obstructions.ts";
 import { assertOutagesNamed } from "./outages.ts";
 import { assertSecrecy } from "./secrecy.ts";
 import { assertEpochsClosed, assertIdle, assertVerdict } from "./settled.ts";
@@ -150,6 +151,7 @@ async function takeStep(world: World, step: WalkStep): Promise<Error | undefined
   const random = new Prng(step.seed);
   world.observer?.liar?.drawStrategy(new Prng(step.seed + 1));
   drawSourceLies(world, new Prng(step.seed + 3));
+  drawObstruction(world, new Prng(step.seed + 4));
   world.pool.beginStep(step.seed + 2);
   const { model } = world;
   const { epoch } = model;
@@ -160,6 +162,7 @@ async function takeStep(world: World, step: WalkStep): Promise<Error | undefined
     disturbed?.catch(() => undefined);
     await operation.run(world, random);
     await disturbed;
+    world.ground.obstruct?.(undefined);
     if (model.dropsHistory && model.epoch > epoch) model.log.clear();
     if (!world.model.isOver) await check(world);
     assertNotBackdated(world, startedMs);
@@ -207,10 +210,11 @@ interface Theme {
   readonly lie?: Lie;
 }
 
-/** Two seeds of 16 are about threshold keys and embargoes, two about catching up, and three take many steps on one tree. */
+/** Two seeds of 16 are about threshold keys and embargoes, two about catching up, one has a writer that holds up requests, and three take many steps on one tree. */
 function themeOf(seed: number): Theme {
   const rest = seed % 16;
   if (rest === 3 || rest === 4) return { draw: drawSecretSteps, honestOneIn: 3, lie: "shares" };
+  if (rest === 9) return { draw: drawSwarmSteps, honestOneIn: 8, lie: "obstructs" };
   if (rest === 11 || rest === 12) return { draw: drawCatchUpSteps, honestOneIn: 4, lie: "sources" };
   return { draw: rest >= 13 ? drawTourSteps : drawSwarmSteps, honestOneIn: 2 };
 }

@@ -13,6 +13,7 @@ import type { Ran } from "../support/hosts/net.ts";
 import { MemoryBucket } from "../support/storage/memory-bucket.ts";
 import { isShareLie, type Lie, type Model, type Publisher } from "./model.ts";
 import type { Observer } from "./observer.ts";
+import type { Obstruction } from "./obstructions.ts";
 import { Pool } from "./pool.ts";
 import type { SourceLiar } from "./source-lies.ts";
 import type { Tap } from "./tap.ts";
@@ -93,6 +94,8 @@ export interface Ground {
   readonly tap?: Tap;
   /** Makes a host lie to those that catch up, if that is possible here. */
   readonly sourceLiar?: SourceLiar;
+  /** Makes a host hold up the requests that it gets, or none, if that is possible here. */
+  readonly obstruct?: (obstruction: Obstruction | undefined) => void;
   /** Sends SIGTERM to a host, and waits until it has stopped cleanly, if that is possible here. */
   readonly terminate?: (host: string) => Promise<void>;
   /** Why hosts could not continue, if that is known here. */
@@ -197,7 +200,11 @@ export class World {
     // If there are primaries, the first writer is the first one in each epoch.
     const liar = consensus === "dag" ? "w1" : "w0";
     const isHostFault =
-      lie !== undefined && !isShareLie(lie) && lie !== "backdate" && lie !== "sources";
+      lie !== undefined &&
+      !isShareLie(lie) &&
+      lie !== "backdate" &&
+      lie !== "sources" &&
+      lie !== "obstructs";
     const liars = isHostFault ? { [liar]: lie } : {};
     if (lie === "backdate") ground.tap?.hidePauses(liar);
     if (lie === "sources") ground.sourceLiar?.appoint(liar, setting.seed);
@@ -259,12 +266,15 @@ export class World {
   }
 
   /** Makes a host that asks to become a writer. Returns the file of its request. */
-  async joiner(name: string): Promise<string> {
+  async joiner(
+    name: string,
+    { genesis = this.net.genesisFile, source = this.writers[0] ?? "" } = {},
+  ): Promise<string> {
     const home = join(this.directory, name);
     const [http, net, admin] = (await this.ground.ports(3)).map((port) => `127.0.0.1:${port}`);
     const as = ["--role", "writer", "--moniker", name, "--home", home, "-o", "json"];
-    const at = ["--listen", http ?? "", "--net", net ?? "", "--join", this.writers[0] ?? ""];
-    const made = await this.run(["init", ...as, ...at, "--genesis", this.net.genesisFile]);
+    const at = ["--listen", http ?? "", "--net", net ?? "", "--join", source];
+    const made = await this.run(["init", ...as, ...at, "--genesis", genesis]);
     await appendFile(
       join(home, "config", "config.toml"),
       `\n[admin]\nlisten = "${admin}"\n[logging]\nlevel = "silent"\n`,

@@ -288,6 +288,7 @@ export async function openClient(
     servers,
     moreServers: () => selectServers(options, trust),
     onLie,
+    onSlowServer: (server) => printStderr(`smalti: ${server} is slow; using another server`),
     marks,
     maxAgeS,
     clock,

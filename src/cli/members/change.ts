@@ -281,8 +281,13 @@ async function submitAndAwait(
   const { id, wire } = signed;
   const { epoch } = trust.network;
   const servers = selectServers(options, trust);
-  const submitTo = (server: string) =>
-    call(server, submitChangeEndpoint, {}, { body: Buffer.from(wire), timeoutMs: 5000 });
+  const submitTo = (server: string, signal?: AbortSignal) =>
+    call(
+      server,
+      submitChangeEndpoint,
+      {},
+      { body: Buffer.from(wire), timeoutMs: 5000, deadlineMs: 5000, ...(signal && { signal }) },
+    );
   const first = await requestAny(servers, submitTo).catch((error: unknown) => {
     throw findRefusal(error, trust.network.faults.f + 1) ?? error;
   });

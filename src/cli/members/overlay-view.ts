@@ -3,6 +3,8 @@ import { call, type NeighbourReport, neighboursEndpoint } from "../../app/shared
 /** Maximum number of hosts to visit, in total and concurrently. */
 const hostsMax = 500;
 const concurrency = 16;
+/** No further hosts are visited after this many milliseconds. One host can name any number that never respond. */
+const crawlMs = 8000;
 
 /** A host, and what it reports about the hosts around it. */
 export interface CrawledHost {
@@ -14,7 +16,8 @@ export interface CrawledHost {
 export async function crawlHosts(servers: readonly string[]): Promise<readonly CrawledHost[]> {
   const seen = new Map<string, CrawledHost>();
   let queue = servers.map((url) => url.replace(/\/+$/, ""));
-  while (queue.length > 0 && seen.size < hostsMax) {
+  const untilMs = performance.now() + crawlMs;
+  while (queue.length > 0 && seen.size < hostsMax && performance.now() < untilMs) {
     const batch = queue.splice(0, Math.min(concurrency, hostsMax - seen.size));
     for (const url of batch) seen.set(url, { url, report: undefined });
     const results = await Promise.all(

@@ -53,6 +53,10 @@ export function refoundCommand(epoch: Command): void {
       "sign the document that another administrator wrote, if it has the writers that the requests and --keep name",
     )
     .option(
+      "--yes",
+      "with --sign: do not ask before trusting the author with what cannot be checked",
+    )
+    .option(
       "--although-alive",
       "continue even if a quorum of the old committee responds; both committees may then halt",
     )

@@ -5,24 +5,27 @@ import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { EpochTrust, ProvenBase } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError } from "../../core/base/index.ts";
-import { configurationDigest, type JoinRequest, type Network } from "../../core/committee/index.ts";
+import { CodedError, equalBytes } from "../../core/base/index.ts";
+import { configurationDigest, type Network } from "../../core/committee/index.ts";
 import {
   addRefoundingSignatures,
   readRefounding,
   signRefounding,
+  type Trust,
   type VerifiedBase,
 } from "../../core/proof/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
 import { printStderr } from "../lib/output.ts";
+import { findMember } from "./change.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 import { refoundInCeremony } from "./refound-ceremony.ts";
 import {
   allServers,
   type Committee,
   draftOf,
+  freshCommittee,
   isOutdated,
-  namedCommittee,
+  namedWriters,
   newestBase,
   type RefoundOptions,
   refuseAlive,
@@ -35,7 +38,7 @@ export async function signDocument(
   files: readonly string[],
   context: SigningContext,
 ): Promise<Uint8Array> {
-  const { trust, keys, options } = context;
+  const { keys, options } = context;
   if (options.with !== undefined) return signInCeremony(files, context);
   if (options.at !== undefined || options.listen !== undefined)
     throw new ConfigError(
@@ -44,16 +47,14 @@ export async function signDocument(
     );
   const signers = keys.map(({ signer }) => signer);
   if (options.sign === undefined) {
-    const committee = await namedCommittee(files, trust.network, options);
-    const newest = await requireNewestBase(context);
+    const { committee, newest } = await rebuild(files, context);
     const earlier = await earlierDocument(committee, newest, context);
     return earlier === undefined
       ? signRefounding(draftOf(committee, newest, Date.now()), signers)
       : withSignatures(earlier, signers);
   }
   const wire = new Uint8Array(await readFile(options.sign));
-  await reviewDraft(wire, files, context);
-  return withSignatures(wire, signers);
+  return (await reviewDraft(wire, files, context)) ? withSignatures(wire, signers) : wire;
 }
 
 /**
@@ -65,23 +66,45 @@ export async function appliedDocument(
   { trust, options }: Omit<SigningContext, "keys">,
 ): Promise<{ readonly wire: Uint8Array; readonly lost: Network } | undefined> {
   const { parent, configuration } = trust.network;
-  if (parent?.at.refounded === undefined) return undefined;
+  const wire = trust.hops.at(-1);
+  if (parent?.at.refounded === undefined || wire === undefined) return undefined;
+  const lost = { network: parent.network, verifier: trust.verifier };
   const file = options.sign ?? documentFile(parent, options);
-  if (!existsSync(file)) return undefined;
-  const wire = new Uint8Array(await readFile(file));
-  const earlier = readRefounding({ network: parent.network, verifier: trust.verifier }, wire);
-  const document = earlier.ok ? earlier.value.network?.parent?.at.refounded?.document : undefined;
-  if (document !== parent.at.refounded.document) return undefined;
+  const isInFile =
+    existsSync(file) && isSameDocument(lost, new Uint8Array(await readFile(file)), wire);
   const requests = await Promise.all(files.map((one) => readJoinRequestFile(one)));
-  const isMember = ({ member }: JoinRequest): boolean =>
-    configuration.members.some(({ nodeKey }) => nodeKey === member.nodeKey);
-  const count = requests.length + (options.keep?.length ?? 0);
-  const isRepeated = requests.every(isMember) && count === configuration.members.length;
-  if (!isRepeated && options.sign === undefined) return undefined;
-  printStderr(
-    `the network was refounded by ${file}: sending it again; to refound anew, remove that file`,
-  );
+  const named = [
+    ...requests.map(({ member }) => member.nodeKey),
+    ...(options.keep ?? []).map((name) => keyOfWriter(parent.network, name)),
+  ];
+  const isSame =
+    String(named.sort()) === String(configuration.members.map(({ nodeKey }) => nodeKey).sort());
+  // The requests of writers that have joined already cannot mean a further refounding.
+  const isRepeated =
+    options.sign === undefined
+      ? isSame && (isInFile || requests.length > 0)
+      : isInFile && (isSame || named.length === 0);
+  if (!isRepeated) return undefined;
+  const anew = requests.length > 0 ? "" : `; to refound anew, remove ${file}`;
+  printStderr(`this refounding has begun epoch ${trust.network.epoch}: sending it again${anew}`);
   return { wire, lost: parent.network };
+}
+
+/** Whether two documents differ only in their signatures. */
+function isSameDocument(lost: Trust, ...wires: readonly [Uint8Array, Uint8Array]): boolean {
+  const [one, other] = wires.map((wire) => {
+    const read = readRefounding(lost, wire);
+    return read.ok ? signRefounding(read.value.refounding, []) : undefined;
+  });
+  return one !== undefined && other !== undefined && equalBytes(one, other);
+}
+
+function keyOfWriter({ configuration }: Network, name: string): string {
+  try {
+    return findMember(configuration.members, name).nodeKey;
+  } catch {
+    return "";
+  }
 }
 
 function withSignatures(wire: Uint8Array, signers: readonly LoadedKey["signer"][]): Uint8Array {
@@ -136,8 +159,7 @@ async function signInCeremony(
     throw new ConfigError("USAGE", "--with needs --at and --listen");
   if (key === undefined || other !== undefined || options.sign !== undefined)
     throw new ConfigError("USAGE", "--with takes one key after --sign-with, and no --sign");
-  const committee = await namedCommittee(files, trust.network, options);
-  const newest = await requireNewestBase(context);
+  const { committee, newest } = await rebuild(files, context);
   const earlier = await earlierDocument(committee, newest, context);
   if (earlier !== undefined) return earlier;
   const signed = await refoundInCeremony(
@@ -150,13 +172,23 @@ async function signInCeremony(
     },
   );
   // The ceremony may have waited for a day.
-  if (options.althoughAlive !== true) await refuseAlive(trust.network);
+  if (options.althoughAlive !== true) await refuseAlive({ trust, options });
   return signed;
+}
+
+/** Returns the parts of a document. No writer creates keys before it is clear that the committee is lost. */
+async function rebuild(
+  files: readonly string[],
+  context: SigningContext,
+): Promise<{ readonly committee: Committee; readonly newest: ProvenBase }> {
+  const writers = await namedWriters(files, context);
+  const newest = await requireNewestBase(context);
+  return { committee: await freshCommittee(writers, context), newest };
 }
 
 /** Returns the newest state that a server proves. Throws NOT_LOST, NO_HONEST_SERVER. */
 async function requireNewestBase({ trust, options }: SigningContext): Promise<ProvenBase> {
-  if (options.althoughAlive !== true) await refuseAlive(trust.network);
+  if (options.althoughAlive !== true) await refuseAlive({ trust, options });
   const newest = await newestBase(trust, options);
   if (newest !== undefined) return newest;
   throw new CodedError(

@@ -2,13 +2,20 @@
 
 import {
   type EpochTrust,
+  fetchKeptWriters,
   fetchNewestBase,
   type ProvenBase,
 } from "../../app/client/verify/index.ts";
 import { call, type StatusSummary, statusEndpoint } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, protocolVersions } from "../../core/base/index.ts";
-import { type JoinRequest, type Network, resizeCommittee } from "../../core/committee/index.ts";
+import {
+  type JoinRequest,
+  type Member,
+  type Network,
+  resizeCommittee,
+} from "../../core/committee/index.ts";
+import { quorumOf } from "../../core/consensus/index.ts";
 import {
   isLaterThan,
   type Refounding,
@@ -27,6 +34,7 @@ export interface RefoundOptions extends SignerOptions, Partial<CeremonyFlags> {
   readonly out?: string;
   readonly sign?: string;
   readonly althoughAlive?: boolean;
+  readonly yes?: boolean;
 }
 
 type Configuration = Refounding["configuration"];
@@ -39,7 +47,7 @@ export interface SigningContext {
 }
 
 /** The configuration of a refounded epoch: only the writers change. */
-export function configurationFor(
+function configurationFor(
   members: Configuration["members"],
   { configuration, epoch }: Network,
 ): Configuration {
@@ -52,23 +60,90 @@ export function configurationFor(
   return { epoch: epoch + 1, members, administrators, threshold, lengthMs, ...size.value };
 }
 
-/** Returns the committee that the arguments name. */
-export async function namedCommittee(
+/** The writers of a refounded committee: entries of the lost one, and requests of new hosts. */
+export interface NamedWriters {
+  readonly kept: readonly Member[];
+  readonly requests: readonly JoinRequest[];
+}
+
+/** Returns the writers that the arguments name. */
+export async function namedWriters(
   files: readonly string[],
-  network: Network,
-  { keep = [] }: RefoundOptions,
-): Promise<Committee> {
-  const joining: JoinRequest[] = [];
-  for (const file of files) joining.push(await readJoinRequestFile(file));
-  const kept = keep.map((name) => findMember(network.configuration.members, name));
-  const members = [...kept, ...joining.map(({ member }) => member)];
-  if (members.length === 0)
+  { trust: { network }, options: { keep = [] } }: SigningContext,
+): Promise<NamedWriters> {
+  const requests: JoinRequest[] = [];
+  for (const file of files) requests.push(await readJoinRequestFile(file));
+  if (keep.length + requests.length === 0)
     throw new ConfigError(
       "USAGE",
       "the new committee is empty: pass the requests of new writers (smalti init --join URL), or --keep remaining ones",
     );
+  return { kept: keep.map((name) => findMember(network.configuration.members, name)), requests };
+}
+
+/** Builds a committee. Each kept writer has the keys and addresses of its verified offer, if there is one. */
+export function committeeOf(
+  { kept, requests }: NamedWriters,
+  offers: readonly JoinRequest[],
+  network: Network,
+): Committee {
+  const offerOf = ({ nodeKey }: Member): JoinRequest | undefined =>
+    offers.find(({ member }) => member.nodeKey === nodeKey);
+  const members = [
+    ...kept.map((old) => offerOf(old)?.member ?? old),
+    ...requests.map(({ member }) => member),
+  ];
+  const joining = [...requests, ...kept.flatMap((old) => offerOf(old) ?? [])];
   const { group, epoch } = network;
   return { group, epoch, configuration: configurationFor(members, network), joining };
+}
+
+/**
+ * Returns the committee of these writers, with fresh keys from the kept ones. Throws NO_QUORUM if too many of
+ * those could not sign in it.
+ */
+export async function freshCommittee(
+  writers: NamedWriters,
+  context: SigningContext,
+): Promise<Committee> {
+  const kept = await askKeptWriters(writers.kept, context);
+  const offers = kept.flatMap(({ offer }) => offer ?? []);
+  const committee = committeeOf(writers, offers, context.trust.network);
+  const obstacles = kept.flatMap(({ obstacle }) => obstacle ?? []);
+  if (!hasQuorumWithout(committee, obstacles.length))
+    throw new CodedError(
+      "NO_QUORUM",
+      `the new committee would have no quorum: ${obstacles.join(". ")}`,
+    );
+  for (const obstacle of obstacles) printStderr(`warning: ${obstacle}`);
+  for (const { member } of kept.filter(({ offer }) => offer === undefined))
+    printStderr(
+      `warning: ${member.name} offers no fresh keys, and keeps its old ones for this epoch`,
+    );
+  return committee;
+}
+
+/** Requests the fresh keys of writers. Throws NOT_ADMINISTRATOR. */
+export function askKeptWriters(
+  kept: readonly Member[],
+  { trust, keys, options }: SigningContext,
+): ReturnType<typeof fetchKeptWriters> {
+  const { administrators } = trust.network.configuration;
+  const key = keys.find(({ publicKey }) => administrators.includes(publicKey));
+  if (key === undefined)
+    throw new CodedError("NOT_ADMINISTRATOR", "none of these keys is that of an administrator");
+  return fetchKeptWriters(trust, kept, {
+    servers: allServers(options, trust),
+    administrator: key.signer,
+  });
+}
+
+/** Whether a committee can order while this many of its writers cannot sign. */
+export function hasQuorumWithout(
+  { configuration: { faults } }: Committee,
+  absent: number,
+): boolean {
+  return faults.n - absent >= quorumOf(faults);
 }
 
 /** A slow clock must not date the document before its checkpoint, which would then show that the committee is alive. */
@@ -81,8 +156,9 @@ export function draftOf(
 }
 
 /** Throws NOT_LOST if a quorum of the committee responds and signs. */
-export async function refuseAlive(network: Network): Promise<void> {
-  const { signing } = await pollWriters(network);
+export async function refuseAlive({ trust, options }: Omit<SigningContext, "keys">): Promise<void> {
+  const { network } = trust;
+  const { signing } = await pollWriters(network, options.from);
   if (signing.length < network.quorum) return;
   throw new CodedError(
     "NOT_LOST",
@@ -104,9 +180,16 @@ interface WriterPoll {
   readonly behind: readonly string[];
 }
 
-/** Queries the status of an epoch's writers. */
-export async function pollWriters({ writers, epoch }: Network): Promise<WriterPoll> {
-  const responses = await statusesOf(writers);
+/** Queries the status of an epoch's writers. One that has moved may respond at one of the `others`. */
+export async function pollWriters(
+  { writers, epoch }: Network,
+  others: readonly string[] = [],
+): Promise<WriterPoll> {
+  const all = await statusesOf([...writers, ...others.map((http) => ({ http }))]);
+  const elsewhere = all.slice(writers.length);
+  const responses = writers.map(
+    ({ nodeKey }, i) => all[i] ?? elsewhere.find((status) => status?.nodeKey === nodeKey),
+  );
   const namesOf = (holds: (status: StatusSummary) => boolean | undefined): readonly string[] =>
     writers.flatMap(({ name }, i) => {
       const status = responses[i];

@@ -1,15 +1,24 @@
 import { proveBase } from "../../app/client/verify/index.ts";
 import { CodedError, equalBytes, limits } from "../../core/base/index.ts";
-import type { JoinRequest, Network } from "../../core/committee/index.ts";
-import { type Refounding, readRefounding, signRefounding } from "../../core/proof/index.ts";
+import type { JoinRequest, Member } from "../../core/committee/index.ts";
+import {
+  isKeptWriterOffer,
+  type Refounding,
+  readRefounding,
+  signRefounding,
+  type VerifiedBase,
+} from "../../core/proof/index.ts";
+import { ask } from "../lib/ask.ts";
 import { printStderr } from "../lib/output.ts";
 import {
   allServers,
-  type Committee,
-  configurationFor,
+  askKeptWriters,
+  committeeOf,
   draftOf,
+  hasQuorumWithout,
   isOutdated,
-  namedCommittee,
+  type NamedWriters,
+  namedWriters,
   newestBase,
   refuseAlive,
   type SigningContext,
@@ -19,48 +28,111 @@ import {
 const doNotSign = (reason: string): CodedError =>
   new CodedError("BAD_CHANGE", `this document ${reason}; do not sign it`);
 
-/** Refuses another administrator's draft unless this command would have made the same bytes. Prints the new writers. */
+/**
+ * Rebuilds another administrator's draft from this command's arguments and from what the servers prove, and refuses it
+ * unless the bytes are equal. If something can only be taken from the draft, it shows that, and asks. Returns false for
+ * a document that needs no more signatures.
+ */
 export async function reviewDraft(
   wire: Uint8Array,
   files: readonly string[],
   context: SigningContext,
-): Promise<void> {
+): Promise<boolean> {
   const { trust, options } = context;
   const draft = readRefounding(trust, wire);
   if (!draft.ok) throw new CodedError(draft.error.code, draft.error.detail);
   const { refounding, from, network: refounded } = draft.value;
-  if (refounded !== undefined) return;
+  if (refounded !== undefined) return false;
   if (refounding.timeMs > Date.now() + limits.clockAheadMs)
     throw new CodedError(
       "BAD_CHANGE",
       "this document is dated in the future, which would end embargoes early; check the clocks, and have it made again",
     );
-  await reviewBase(draft.value, context);
+  const isBaseProven = await reviewBase(draft.value, context);
   const isNamed = files.length > 0 || options.keep !== undefined;
-  const committee = isNamed
-    ? await namedCommittee(files, trust.network, options)
-    : await claimedCommittee(refounding, trust.network);
-  const expected = draftOf(committee, from, refounding.timeMs);
+  const writers = isNamed
+    ? await namedWriters(files, context)
+    : await claimedWriters(refounding, context);
+  // The kept writers have signed their offers, so the author can only pass them on.
+  const offers = refounding.joining.filter((offer) => isKeptWriterOffer(trust, offer));
+  const expected = draftOf(committeeOf(writers, offers, trust.network), from, refounding.timeMs);
   if (!equalBytes(signRefounding(refounding, []), signRefounding(expected, [])))
     throw doNotSign(
       "differs from the one that your arguments make: in the writers, their order or keys, the administrators, or additional content",
     );
   printStderr(`signing a refounding dated ${new Date(refounding.timeMs).toISOString()}`);
-  for (const { name, http, address, nodeKey } of committee.configuration.members)
-    printStderr(
-      `signing for the writer ${name} at ${http} and ${address}, with the key ${nodeKey}`,
-    );
+  for (const member of expected.configuration.members)
+    printStderr(memberText(member, expected.joining));
+  await confirmTrust(
+    [
+      ...(isNamed
+        ? []
+        : ["that these are the right writers (to check them, pass their requests and --keep)"]),
+      ...(await withheldOffers(writers, expected, context)),
+      ...(isBaseProven ? [] : [unprovenText(from)]),
+    ],
+    context,
+  );
+  return true;
 }
 
+/** The author may have left out offers, so this asks those writers that the draft keeps with their old entries. */
+async function withheldOffers(
+  { kept }: NamedWriters,
+  draft: Refounding,
+  context: SigningContext,
+): Promise<readonly string[]> {
+  const unchanged = kept.filter(({ nodeKey }) =>
+    draft.joining.every(({ member }) => member.nodeKey !== nodeKey),
+  );
+  const writers = await askKeptWriters(unchanged, context);
+  const absent = writers.flatMap(({ obstacle }) => obstacle ?? []);
+  const offering = writers.filter(({ offer }) => offer !== undefined);
+  return [
+    ...offering.map(
+      ({ member }) =>
+        `that ${member.name} should keep its old keys and addresses, although it offers new ones`,
+    ),
+    ...(hasQuorumWithout(draft, absent.length)
+      ? []
+      : [`that the new committee has a quorum, although ${absent.join(". ")}`]),
+  ];
+}
+
+function memberText(
+  { name, http, address, nodeKey }: Member,
+  joining: readonly JoinRequest[],
+): string {
+  const isFresh = joining.some(({ member }) => member.nodeKey === nodeKey);
+  const text = `signing for the writer ${name} at ${http} and ${address}, with the key ${nodeKey}`;
+  return isFresh ? text : `${text}; it keeps its old signing keys`;
+}
+
+function unprovenText({ certified }: VerifiedBase): string {
+  const confirmed = new Date(certified.leaseS * 1000).toISOString();
+  return `that leaf ${certified.checkpoint.size} of ${confirmed} is the newest state (to check it, name the remaining hosts with --from)`;
+}
+
+/** Throws REFUSED unless the administrator agrees to trust the author with these claims. */
+async function confirmTrust(claims: readonly string[], { options }: SigningContext): Promise<void> {
+  if (claims.length === 0) return;
+  for (const claim of claims) printStderr(`warning: you trust the document's author ${claim}`);
+  if (options.yes === true || ["y", "yes"].includes(await ask("Sign it (yes/no)?"))) return;
+  throw new CodedError(
+    "REFUSED",
+    "the document is not signed; check what the warnings name, or accept it with --yes",
+  );
+}
+
+/** Returns false if no server reports any state. */
 async function reviewBase(
   draft: Parameters<typeof isOutdated>[0],
   { trust, options }: SigningContext,
-): Promise<void> {
+): Promise<boolean> {
   const isLost = options.althoughAlive !== true;
-  if (isLost) await refuseAlive(trust.network);
+  if (isLost) await refuseAlive({ trust, options });
   const newest = await newestBase(trust, options);
-  if (newest === undefined)
-    return printStderr("warning: you trust the document's author to name the right state");
+  if (newest === undefined) return false;
   if (isLost && isOutdated(draft, newest))
     throw new CodedError(
       "REFOUNDED_EARLIER",
@@ -71,32 +143,25 @@ async function reviewBase(
       "WRONG_PROOF",
       "no server proves the state that this document names; list one that has it with --from URL...",
     );
+  return true;
 }
 
-/** Returns the committee of a draft's writers, for a signer who did not name them, after checking what it can. */
-async function claimedCommittee(draft: Refounding, network: Network): Promise<Committee> {
-  const { members } = draft.configuration;
+/** Returns the writers of a draft, for a signer who did not name them, after checking what it can. */
+async function claimedWriters(
+  { configuration: { members }, joining }: Refounding,
+  { trust: { network } }: SigningContext,
+): Promise<NamedWriters> {
   const statuses = await statusesOf(members);
-  const changed = members.find(
-    (member, i) =>
-      hasOtherKeys(member, network) || (statuses[i]?.nodeKey ?? member.nodeKey) !== member.nodeKey,
-  );
+  const changed = members.find(({ nodeKey }, i) => (statuses[i]?.nodeKey ?? nodeKey) !== nodeKey);
   if (changed !== undefined) throw doNotSign(`changes the keys of the writer ${changed.name}`);
-  printStderr(
-    "warning: you trust the document's author to name the right writers; to check them, also pass their requests and --keep",
-  );
-  const joining = members.flatMap((member) => {
-    const request = draft.joining.find((one) => one.member.nodeKey === member.nodeKey);
-    return request === undefined ? [] : [{ ...request, member }];
-  });
-  const { group, epoch } = network;
-  return { group, epoch, configuration: configurationFor(members, network), joining };
-}
-
-/** Whether a member has the node key of a writer, which spares it a join request, but not that writer's other keys. */
-function hasOtherKeys(member: JoinRequest["member"], { writers }: Network): boolean {
-  const old = writers.find(({ nodeKey }) => nodeKey === member.nodeKey);
-  return (
-    old !== undefined && (old.blockKey !== member.blockKey || old.cosignKey !== member.cosignKey)
-  );
+  const oldOf = ({ nodeKey }: Member): Member | undefined =>
+    network.configuration.members.find((old) => old.nodeKey === nodeKey);
+  const requestOf = (member: Member): readonly JoinRequest[] => {
+    const request = joining.find((one) => one.member.nodeKey === member.nodeKey);
+    return request === undefined || oldOf(member) !== undefined ? [] : [{ ...request, member }];
+  };
+  return {
+    kept: members.flatMap((member) => oldOf(member) ?? []),
+    requests: members.flatMap(requestOf),
+  };
 }

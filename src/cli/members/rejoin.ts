@@ -14,6 +14,7 @@ import {
   MirrorClient,
   type NoticeBoard,
   NotKeptError,
+  requestAny,
 } from "../../app/client/verify/index.ts";
 import { viewOfState } from "../../app/client/view/index.ts";
 import {
@@ -79,12 +80,14 @@ export async function rejoin(options: CommonOptions & { readonly other: string }
 
 /** Returns the height with which this group began, from its founding document. */
 async function foundingHeight(trust: Trust, writers: readonly string[]): Promise<number> {
-  for (const writer of writers) {
-    const response = await call(writer, splitsEndpoint, {}).catch(() => undefined);
-    for (const split of response?.groups.map((row) => provenSplit(row, trust)) ?? [])
+  const found = await requestAny(writers, async (writer, signal) => {
+    const { groups } = await call(writer, splitsEndpoint, {}, { signal });
+    for (const split of groups.map((row) => provenSplit(row, trust)))
       if (split.ok && split.value.group.group === trust.network.group)
         return split.value.group.plan.parent.height;
-  }
+    throw new CodedError("NOT_FOUND", "it does not show the document");
+  }).catch(() => undefined);
+  if (found !== undefined) return found.response;
   throw new CodedError(
     "NO_SERVER",
     "no writer shows the founding document of this group; name a founder with --from",

@@ -3,6 +3,7 @@ import type { Command } from "commander";
 import { requestSigned } from "../../app/client/audit/index.ts";
 import {
   checkReceipt,
+  requestAny,
   requestQuorum,
   sortByResponsiveness,
 } from "../../app/client/verify/index.ts";
@@ -20,12 +21,7 @@ import {
   submitEvidenceEndpoint,
 } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import {
-  extractCredentials,
-  fanOut,
-  OrderedSelector,
-  ServerError,
-} from "../../app/shared/http/index.ts";
+import { extractCredentials, ServerError } from "../../app/shared/http/index.ts";
 import {
   evidenceId,
   judge,
@@ -149,29 +145,29 @@ function coded(code: string, message: string): Error {
 /** Returns the first successful response. If there is none, throws the first refusal, or else NO_SERVER. */
 async function firstResponse<T>(
   options: CommonOptions,
-  request: (server: string) => Promise<T>,
+  request: (server: string, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const servers = await sortByResponsiveness(selectServers(options, await loadTrust(options)));
-  const { responses, errors } = await fanOut({
-    selector: new OrderedSelector(servers),
-    request,
+  const errors: unknown[] = [];
+  const first = await requestAny(servers, request).catch((error: Error) => {
+    errors.push(...(error.cause as readonly unknown[]));
   });
-  for (const response of responses.values()) return response;
+  if (first !== undefined) return first.response;
   const isRefusal = (error: unknown): boolean =>
     error instanceof ServerError &&
     error.status >= 400 &&
     error.status < 500 &&
     error.code !== "NOT_A_WRITER";
-  const refusal = [...errors.values()].find(isRefusal);
-  const reasons = [...errors.values()].map((error) => messageOf(error));
+  const refusal = errors.find(isRefusal);
+  const reasons = errors.map((error) => messageOf(error));
   // A single refusal may be dishonest, so it counts only if no other server succeeds.
   if (refusal !== undefined) throw refusal;
   throw coded("NO_SERVER", `no server responds\n  ${reasons.join("\n  ")}`);
 }
 
 function fetchOpinions(options: CommonOptions): Promise<OpinionsReport> {
-  return firstResponse(options, (server) =>
-    call(server, opinionsEndpoint, {}, { timeoutMs: 5000 }),
+  return firstResponse(options, (server, signal) =>
+    call(server, opinionsEndpoint, {}, { timeoutMs: 5000, signal }),
   );
 }
 
@@ -279,10 +275,10 @@ async function appeal(
   const pardon = signPardon({ group, administrator: key.publicKey, ...terms }, key.signer);
   const submit = (
     server: string,
-    signal?: AbortSignal,
+    signal: AbortSignal,
   ): Promise<Readonly<Record<string, unknown>>> =>
-    call(server, pardonEndpoint, {}, { body: pardon.wire, ...(signal && { signal }) });
-  const { id } = await firstResponse(options, (server) => submit(server));
+    call(server, pardonEndpoint, {}, { body: pardon.wire, signal });
+  const { id } = await firstResponse(options, submit);
   // The first server may be convicted itself, and the others then ignore its blocks.
   await requestQuorum(selectServers(options, trust), submit);
   if (options.output === "json") return printJson({ id, host, evidence });
@@ -296,8 +292,8 @@ async function appeal(
  * both belong to that host. Throws NOTHING_TO_PARDON, VERIFICATION_FAILED.
  */
 async function provenAgainst(host: string, options: CommonOptions, trust: Trust): Promise<Verdict> {
-  const { convicted, keyOffenders = [] } = await firstResponse(options, (server) =>
-    call(server, convictionsEndpoint, {}, { timeoutMs: 5000 }),
+  const { convicted, keyOffenders = [] } = await firstResponse(options, (server, signal) =>
+    call(server, convictionsEndpoint, {}, { timeoutMs: 5000, signal }),
   );
   const named = [...convicted.filter(({ pardon }) => pardon === ""), ...keyOffenders].find(
     (row) => row.host === host || row.key === host,
@@ -325,8 +321,8 @@ async function provenAgainst(host: string, options: CommonOptions, trust: Trust)
 function fetchEvidenceList(
   options: CommonOptions,
 ): Promise<{ readonly evidence: readonly EvidenceRow[] }> {
-  return firstResponse(options, (server) =>
-    call(server, evidenceListEndpoint, {}, { timeoutMs: 5000 }),
+  return firstResponse(options, (server, signal) =>
+    call(server, evidenceListEndpoint, {}, { timeoutMs: 5000, signal }),
   );
 }
 
@@ -356,8 +352,8 @@ async function resolveEvidenceId(text: string, options: CommonOptions): Promise<
 
 async function fetchProof(text: string, options: CommonOptions): Promise<Uint8Array> {
   const id = await resolveEvidenceId(text, options);
-  return firstResponse(options, (server) =>
-    call(server, evidenceEndpoint, { id }, { replyBytesMax: limits.frameBytesMax }),
+  return firstResponse(options, (server, signal) =>
+    call(server, evidenceEndpoint, { id }, { replyBytesMax: limits.frameBytesMax, signal }),
   );
 }
 
@@ -495,8 +491,8 @@ async function collect(
 async function submit(file: string, options: CommonOptions): Promise<void> {
   const wire = await readProof(file);
   await verifyEvidence(wire, options);
-  const { id, detail } = await firstResponse(options, (server) =>
-    call(server, submitEvidenceEndpoint, {}, { body: wire }),
+  const { id, detail } = await firstResponse(options, (server, signal) =>
+    call(server, submitEvidenceEndpoint, {}, { body: wire, signal }),
   );
   if (options.output === "json") return printJson({ id, detail });
   printLine(`accepted: ${detail}`);

@@ -1,4 +1,5 @@
 import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
+import { call, thresholdKeysEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
 import {
   certificateMessage,
@@ -12,7 +13,7 @@ import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
 import { loadNewestTrust } from "../members/change.ts";
-import { fetchKeyByName, fetchKeyRows } from "./threshold-keys.ts";
+import { fetchKeyByName } from "./threshold-keys.ts";
 
 /** How to install the public key, for each format. */
 const installHints: Readonly<Record<SignatureForm | "log", (name: string) => string>> = {
@@ -84,8 +85,8 @@ async function fetchKeyId(
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<string> {
-  const responses = await requestQuorum(selectServers(options, trust), async (server) => {
-    const rows = await fetchKeyRows({ ...options, from: [server] }, trust);
+  const responses = await requestQuorum(selectServers(options, trust), async (server, signal) => {
+    const { keys: rows } = await call(server, thresholdKeysEndpoint, {}, { signal });
     return rows.find((row) => row.publicKey === key)?.number ?? "";
   });
   const enough = Math.min(trust.network.faults.f + 1, responses.length);
@@ -105,8 +106,8 @@ async function fetchSelfSignature(
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<{ readonly createdS: number; readonly certificate: Uint8Array }> {
-  const { response } = await requestAny(selectServers(options, trust), async (server) => {
-    const rows = await fetchKeyRows({ ...options, from: [server] }, trust);
+  const { response } = await requestAny(selectServers(options, trust), async (server, signal) => {
+    const { keys: rows } = await call(server, thresholdKeysEndpoint, {}, { signal });
     const {
       name = "",
       createdS = 0,

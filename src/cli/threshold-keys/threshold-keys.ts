@@ -1,7 +1,7 @@
 import {
   agreementThreshold,
   certifiedPolicy,
-  fetchReceipt,
+  requestStatus,
 } from "../../app/client/publish/index.ts";
 import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
 import {
@@ -79,7 +79,8 @@ export async function isDropped(
 ): Promise<boolean> {
   const servers = selectServers(options, trust);
   const lists = await requestQuorum(servers, async (server, signal) => {
-    await fetchReceipt(trust, [server], changeId);
+    const { settled } = await requestStatus(trust, server, { id: changeId, waitS: 5, signal });
+    if (settled === undefined) throw new CodedError("NOT_FOUND", "it has no receipt yet");
     return call(server, thresholdKeysEndpoint, {}, { signal });
   });
   const rows = lists.flatMap(({ keys }) => keys);

@@ -1,9 +1,9 @@
-import { setMaxListeners } from "node:events";
 import { stat } from "node:fs/promises";
 import { basename } from "node:path";
 import type { Command } from "commander";
 import { scanFile } from "../../app/client/local/index.ts";
 import type { MirrorClient } from "../../app/client/verify/index.ts";
+import { requestEach } from "../../app/client/verify/index.ts";
 import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint, type LocationHint } from "../../app/shared/api/index.ts";
 import { CodedError, codeOf, type Digest, isDigest, shellQuote } from "../../core/base/index.ts";
@@ -88,36 +88,23 @@ async function locateFile(
   search: { readonly head: VerifiedHead; readonly digest: Digest; readonly name: string },
 ): Promise<{ readonly found: FileLocation | undefined; readonly named: readonly string[] }> {
   const { head, digest, name } = search;
-  const stop = new AbortController();
-  setMaxListeners(0, stop.signal);
-  const requestOptions = { timeoutMs: indexingMs, deadlineMs: indexingMs, signal: stop.signal };
-  const pending = new Map(
-    client.servers.map((server) => {
-      const request = call(server, fileLocationsEndpoint, { sha256: digest, name }, requestOptions);
-      return [server, request.catch(() => undefined).then((response) => ({ server, response }))];
-    }),
-  );
-  const named = new Set<string>();
-  let old: FileLocation | undefined;
+  const limits = { timeoutMs: indexingMs, deadlineMs: indexingMs };
   let responseCount = 0;
-  try {
-    while (pending.size > 0) {
-      const result = await Promise.race(pending.values());
-      pending.delete(result.server);
-      if (result.response === undefined) continue;
-      responseCount++;
-      const found = await firstProven(client, {
-        head,
-        digest,
-        hints: result.response.places,
-      });
-      if (found?.isNewest === true) return { found, named: [] };
-      old ??= found;
-      for (const { path } of result.response.named) if (basename(path) === name) named.add(path);
-    }
-  } finally {
-    stop.abort();
-  }
+  const locate = async (server: string, signal: AbortSignal) => {
+    const params = { sha256: digest, name };
+    const response = await call(server, fileLocationsEndpoint, params, { ...limits, signal });
+    responseCount++;
+    const found = await firstProven(client, { head, digest, hints: response.places });
+    return { found, named: response.named.map(({ path }) => path) };
+  };
+  const isNewest = ({ found }: Awaited<ReturnType<typeof locate>>): boolean =>
+    found?.isNewest === true;
+  const results = [...(await requestEach(client.servers, locate, isNewest)).values()];
+  if (results.some(isNewest)) return { found: results.find(isNewest)?.found, named: [] };
+  const old = results.find(({ found }) => found !== undefined)?.found;
+  const named = new Set(
+    results.flatMap((one) => one.named).filter((path) => basename(path) === name),
+  );
   if (responseCount === 0)
     throw new CodedError(
       "NO_SERVER",

@@ -10,6 +10,7 @@ import { isLocalIoError } from "../../app/client/verify/index.ts";
 import { formatLink, type LoadedNetwork } from "../../app/shared/genesis/index.ts";
 import { loadGenesis } from "../../app/shared/trust-files/index.ts";
 import { CodedError } from "../../core/base/index.ts";
+import { ask } from "../lib/ask.ts";
 import { type CommonOptions, genesisPath, stateDirectory } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 
@@ -86,16 +87,9 @@ async function confirm({ mirror, names, network }: LinkedMirror): Promise<void> 
   if (!process.stdin.isTTY || !process.stderr.isTTY)
     throw new CodedError("IDENTITY_UNKNOWN", `${facts}\nThere is no terminal to ask on. ${advice}`);
   printStderr(`smalti: ${facts}`);
-  process.stderr.write("Trust this network, and remember it (yes/no/[identity])? ");
-  if (!["yes", "y", identity].includes((await readLine()).trim().toLowerCase()))
+  const answer = await ask("Trust this network, and remember it (yes/no/[identity])?");
+  if (!["yes", "y", identity].includes(answer))
     throw new CodedError("IDENTITY_UNKNOWN", `the network was not accepted. ${advice}`);
-}
-
-/** Returns an empty line at the end of the input. */
-async function readLine(): Promise<string> {
-  // A terminal delivers one line at a time.
-  for await (const line of process.stdin) return String(line);
-  return "";
 }
 
 /** Never replaces a record: one link from a stranger must not change what links without an identity mean. */

@@ -31,9 +31,7 @@ export class UploadView {
     },
     onSlowWriter: (writer: string): void => {
       this.isToSeveral = true;
-      this.#note(
-        `${writer} has the update, but the receipt is late; sending it to another writer too`,
-      );
+      this.#note(`${writer} is slow; sending the update to another writer too`);
     },
   };
 

@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { requestEach } from "../../app/client/verify/index.ts";
 import { call, heightKeptEndpoint, snapshotsTree } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
@@ -70,21 +71,12 @@ async function isRetained(
   servers: readonly string[],
   height: number,
 ): Promise<boolean | undefined> {
-  const asking = new AbortController();
-  const ask = (server: string): Promise<boolean | undefined> =>
-    call(
-      server,
-      heightKeptEndpoint,
-      { height },
-      { timeoutMs: 30_000, signal: asking.signal },
-    ).catch((error: unknown) =>
-      error instanceof ServerError && error.status === 404 ? true : undefined,
+  const ask = (server: string, signal: AbortSignal): Promise<boolean | undefined> =>
+    call(server, heightKeptEndpoint, { height }, { timeoutMs: 30_000, signal }).catch(
+      (error: unknown) => (error instanceof ServerError && error.status === 404 ? true : undefined),
     );
-  const answers = servers.map(ask);
-  const confirmed = answers.map(async (answer) => (await answer) === true || Promise.reject());
-  return Promise.any(confirmed)
-    .catch(async () => (await Promise.all(answers)).find((answer) => answer === false))
-    .finally(() => asking.abort());
+  const answers = [...(await requestEach(servers, ask, (isKept) => isKept === true)).values()];
+  return answers.includes(true) || answers.find((isKept) => isKept === false);
 }
 
 async function list(options: ReadOptions): Promise<void> {

@@ -15,6 +15,7 @@ import {
 import { decode } from "../codec/index.ts";
 import {
   configurationDigest,
+  consensusVerifier,
   type EpochConfiguration,
   epochOf,
   lineageOf,
@@ -179,7 +180,10 @@ function verifyConsensusMisbehaviour(
   const { misbehaviours } = network.consensus.configured.algorithm;
   if (!misbehaviours.some(({ kind }) => kind === proof.kind))
     return notProven("the committee ran another algorithm");
-  const finding = network.consensus.judge(proof, verifier);
+  const finding = network.consensus.judge(
+    proof,
+    hasRule("boundSignatures", ordered) ? consensusVerifier(network, verifier) : verifier,
+  );
   if (!finding.ok) return finding;
   const { author, offence, deed: description, dependsOnCommittee } = finding.value;
   // The group identifies only the first committee. A refounding can give a later number to two.

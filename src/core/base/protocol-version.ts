@@ -144,6 +144,10 @@ const introducedIn = {
   commitBudget: 6,
   /** A writer's false blames and signature shares are not judged again. Few of its updates without permission get an outcome. */
   boundedRepeats: 6,
+  /** After a refounding, signatures of the DAG and of `collector` cover the hop that opened their epoch. */
+  boundSignatures: 6,
+  /** After a refounding, writes to registers have later timestamps than any before it. */
+  registerFloor: 6,
 } as const;
 
 /** Whether a protocol version has a rule. */

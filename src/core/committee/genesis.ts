@@ -88,6 +88,36 @@ export interface Network {
   readonly cosigners: readonly Cosigner[];
   /** The previous epoch, or the network that this one split from; `undefined` if it begins with its genesis. */
   readonly parent?: NetworkParent;
+  /** Digest of the hop that opened this epoch, without its signatures; `undefined` in the first epoch of a group. */
+  readonly opening?: Digest | undefined;
+  /** Local settings that take precedence in {@link writers}, also in later epochs. They never enter a configuration. */
+  readonly addresses?: readonly AddressOverride[] | undefined;
+}
+
+/** Where a writer can be reached now, until the committee has agreed on that. */
+export interface AddressOverride {
+  readonly name: string;
+  readonly address?: string;
+  readonly http?: string;
+}
+
+/** Returns a network in its first epoch, in which the writers have these addresses. */
+export function withAddresses<N extends Network>(
+  network: N,
+  addresses: readonly AddressOverride[],
+): N {
+  return { ...network, addresses, writers: writersOf(network.configuration, addresses) };
+}
+
+function writersOf(
+  { members }: EpochConfiguration,
+  addresses: Network["addresses"],
+): Network["writers"] {
+  return members.map((member, i) => ({
+    ...member,
+    ...addresses?.find(({ name }) => name === member.name),
+    index: toAuthor(i),
+  }));
 }
 
 /** The network that an epoch or a group continues, and the checkpoint up to which they share one log. */
@@ -232,7 +262,14 @@ export function buildNetwork(
     parent === undefined || (epoch === 0) === (parent.network.group !== group),
     "a new group begins with epoch 0, and no other epoch does",
   );
-  const writers = configuration.members.map((member, i) => ({ ...member, index: toAuthor(i) }));
+  const addresses = parent?.network.addresses;
+  const writers = writersOf(configuration, addresses);
+  const digest = epoch === 0 ? undefined : configurationDigest(configuration);
+  // The root covers the whole history, and the leaf of an ordinary hop.
+  const opening =
+    digest &&
+    parent &&
+    taggedDigest("opening", encode([parent.at.root, digest, parent.at.refounded?.document ?? ""]));
   const names = new Set(writers.map(({ name }) => name));
   assert(names.size === writers.length, "a name in a note stands for one cosigner");
   return {
@@ -240,7 +277,9 @@ export function buildNetwork(
     group,
     epoch,
     configuration,
-    configurationDigest: epoch === 0 ? undefined : configurationDigest(configuration),
+    configurationDigest: digest,
+    opening,
+    addresses,
     algorithms: fields.algorithms,
     startMs,
     faults,
@@ -248,6 +287,7 @@ export function buildNetwork(
       group,
       epoch,
       startMs,
+      opening,
       keys: writers.map(({ blockKey }) => blockKey),
       batchesBefore: parent?.at.commit.index ?? 0,
     }),

@@ -8,6 +8,7 @@
  */
 
 export { approve, changeApprovers, missingSignatures } from "./approve.ts";
+export { consensusVerifier, signatureBinding } from "./bound-signatures.ts";
 export {
   budgetFault,
   type ChangeRecord,
@@ -38,6 +39,7 @@ export {
   successorOf,
   supportsEmbargoes,
   supportsThresholdKeys,
+  withAddresses,
 } from "./genesis.ts";
 export { independenceFaults } from "./independence.ts";
 export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";

@@ -19,6 +19,8 @@ export interface Configuration {
    * Number of batches in earlier epochs, and in the group that this one split from. This epoch continues from there.
    */
   readonly batchesBefore: number;
+  /** Digest of the hop that opened the epoch. It tells two histories with one epoch number apart. */
+  readonly opening?: Digest | undefined;
 }
 
 /** A consensus algorithm (BMS: a message acceptance algorithm), as a genesis names it. */

@@ -80,6 +80,8 @@ export type Kind =
   | "epoch-keys"
   | "ready"
   | "refounding"
+  | "refounding-keys"
+  | "opening"
   | "approval"
   | "builders"
   | "fetch-request"

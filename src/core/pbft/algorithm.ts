@@ -31,6 +31,7 @@ function eitherProtocol(configured: Configured, config: VotingConfig): Protocol<
   const ofBatch = (bytes: Uint8Array | undefined): Protocol<BatchChain> =>
     bytes === undefined || isDecidedRecord(bytes) ? sequential : pipelined;
   return {
+    // Both forms give their parts the kind "request", so `isOnlyPart` serves both.
     ...sequential,
     participant: (parts) => ofVersion(parts.rules).participant(parts),
     linkBytesMax: (rules) => ofVersion(rules).linkBytesMax?.(rules),

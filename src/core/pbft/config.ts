@@ -13,7 +13,7 @@ export interface Committee extends Configuration {
 
 /** The committee, as the algorithm sees it. */
 export interface PbftConfig extends Committee {
-  /** Every signature covers it. It differs between two refoundings with one epoch number, unless they are alike. */
+  /** Every signature covers it. It names the hop that opened the epoch, so no signature counts in another history. */
   readonly domain: Uint8Array;
 }
 
@@ -32,8 +32,9 @@ export interface SignContext {
 
 /** Derives the domain of a committee's signatures. */
 export function configOf(committee: Committee): PbftConfig {
-  const { genesisDigest, batchesBefore, startMs, f, keys } = committee;
+  const { genesisDigest, batchesBefore, startMs, f, keys, opening } = committee;
   const identity = [fromHex(genesisDigest), batchesBefore, startMs, f, keys.map(fromHex)];
+  if (opening !== undefined) identity.push(fromHex(opening));
   return { ...committee, domain: fromHex(taggedDigest("batch", encode(identity))) };
 }
 

@@ -7,6 +7,8 @@ export type VoteRouting = "to-everybody" | "to-the-primary";
 export interface PbftConfig {
   readonly group: Digest;
   readonly epoch: number;
+  /** Only PBFT for one height at a time signs it. */
+  readonly opening?: Digest | undefined;
   /** Signing key of each writer, by author. */
   readonly keys: readonly PublicKey[];
   readonly f: number;

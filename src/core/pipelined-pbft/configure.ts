@@ -73,7 +73,7 @@ export function votingGenesisSettings(
 }
 
 /** What {@link votingConfigOf} needs of a network. */
-interface VotingNetwork extends Pick<Configuration, "group" | "epoch" | "startMs"> {
+interface VotingNetwork extends Pick<Configuration, "group" | "epoch" | "startMs" | "opening"> {
   readonly consensus: Pick<Protocol, "configured">;
   readonly writers: readonly { readonly blockKey: PublicKey }[];
   readonly parent?: { readonly at: { readonly commit: { readonly index: number } } };
@@ -125,7 +125,7 @@ class ConfiguredVoting implements Configured {
   }
 
   configOf(configuration: Configuration): PbftConfig {
-    const { group, epoch, keys, startMs, batchesBefore } = configuration;
+    const { group, epoch, keys, startMs, batchesBefore, opening } = configuration;
     const { budget, votes } = this.#settings;
     const quorum = quorumOf(budget);
     assert(keys.length === budget.n, "every writer has a key");
@@ -137,6 +137,7 @@ class ConfiguredVoting implements Configured {
       keys,
       startMs,
       batchesBefore,
+      opening,
       genesisDigest,
       votes,
       f: budget.f,

@@ -17,6 +17,12 @@ export {
 export { encodeHop, extendTrust, verifyHop, walkHops } from "./epoch-hop.ts";
 export { type VerifiedHead, type VerifiedReceipt, verifyHead, verifyReceipt } from "./head.ts";
 export {
+  isKeptWriterOffer,
+  isKeysRequestSigned,
+  refoundingScope,
+  signKeysRequest,
+} from "./kept-writer.ts";
+export {
   checkPathProof,
   type PathProof,
   type ProvenPath,

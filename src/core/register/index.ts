@@ -51,6 +51,7 @@ export {
   isSameCopy,
   isValidRecord,
   type RegisterRecord,
+  timestampFloor,
 } from "./record.ts";
 export {
   RegisterStore,

@@ -1,6 +1,6 @@
 import { assert, equalBytes, limits, type Result } from "../base/index.ts";
 import { encode, fields, read, type Shape, type Value } from "../codec/index.ts";
-import type { Network } from "../committee/index.ts";
+import { type Network, refoundingsOf } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import { signatureBytesMax } from "./batch-signature.ts";
 import {
@@ -24,6 +24,22 @@ assert(recordBytesMax <= limits.registerPageBytes, "any record fits a page");
 /** What a register holds: a proposal to which a quorum consented. Anybody can verify it, from any source. */
 export interface RegisterRecord extends Proposal {
   readonly consents: Certificate;
+}
+
+/**
+ * Every write since the last refounding has a greater `n` than this. A record of the lost committee may turn up at any
+ * time, and must not replace a later write.
+ */
+export function timestampFloor(network: Network): number {
+  return refoundingsOf(network).length * timestampsPerRefounding;
+}
+
+const timestampsPerRefounding = 2 ** 32;
+
+/** The keys of a lost committee may be in other hands, so they cannot certify a timestamp after its refounding. */
+function isInRange(network: Network, { at, consents }: RegisterRecord): boolean {
+  const next = refoundingsOf(network).findIndex(({ epoch }) => epoch > consents.epoch);
+  return next < 0 || at.n <= (next + 1) * timestampsPerRefounding;
 }
 
 export function recordValue(record: RegisterRecord): Value {
@@ -76,6 +92,7 @@ export function isValidRecord(
 ): boolean {
   const { network, verifier } = trust;
   return (
+    isInRange(network, record) &&
     isSignedFor(network.group, record, verifier) &&
     isCertified("register-consent", trust, { id: record.id, certificate: record.consents })
   );

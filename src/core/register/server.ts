@@ -3,10 +3,12 @@ import {
   type Digest,
   equalBytes,
   fail,
+  hasRule,
   limits,
   ok,
   type PublicKey,
   type Result,
+  type RuleContext,
 } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
@@ -21,7 +23,7 @@ import {
   type Timestamp,
   zeroTimestamp,
 } from "./proposal.ts";
-import { isValidRecord, type RegisterRecord } from "./record.ts";
+import { isValidRecord, type RegisterRecord, timestampFloor } from "./record.ts";
 import {
   nameFromKey,
   RegisterStore,
@@ -60,6 +62,8 @@ export class RegisterServer {
   readonly #verifier: Verifier;
   readonly #view: RegisterView;
   readonly #mayWrite: (client: PublicKey, name: string) => boolean;
+  /** Later than every timestamp from before the last refounding. */
+  readonly #floor: Timestamp;
 
   constructor(options: {
     readonly network: Network;
@@ -69,6 +73,8 @@ export class RegisterServer {
     readonly verifier: Verifier;
     readonly view: RegisterView;
     readonly mayWrite: (client: PublicKey, name: string) => boolean;
+    /** Default: the newest version. */
+    readonly rules?: Pick<RuleContext, "protocol"> | undefined;
   }) {
     const key = options.network.writers[options.author]?.cosignKey;
     assert(key === options.signer.publicKey, "a server signs with its key of this epoch");
@@ -78,6 +84,9 @@ export class RegisterServer {
     this.#verifier = options.verifier;
     this.#view = options.view;
     this.#mayWrite = options.mayWrite;
+    const hasFloor = options.rules === undefined || hasRule("registerFloor", options.rules);
+    const n = hasFloor ? timestampFloor(options.network) : 0;
+    this.#floor = n === 0 ? zeroTimestamp : { n, client: "f".repeat(64) as PublicKey };
   }
 
   get #trust(): Parameters<typeof isCertified>[1] {
@@ -87,7 +96,7 @@ export class RegisterServer {
 
   /**
    * Handles one request. Error codes: OTHER_EPOCH if the client's epoch is over, BEHIND if this server has not reached it,
-   * NOT_PERMITTED, BAD_SIGNATURE, OVER_QUOTA, NOT_CERTIFIED, NOT_FOUND for requests of a state transfer.
+   * NOT_PERMITTED, BAD_SIGNATURE, TIMESTAMP_TOO_LOW, OVER_QUOTA, NOT_CERTIFIED, NOT_FOUND for requests of a state transfer.
    */
   handle(request: RegisterRequest): Result<HandledRequest> {
     const { epoch } = this.#network;
@@ -144,15 +153,20 @@ export class RegisterServer {
       );
     if (!isSignedFor(this.#network.group, proposal, this.#verifier))
       return fail("BAD_SIGNATURE", "the proposal is not signed by its client");
+    if (!isLater(at, this.#floor))
+      return fail(
+        "TIMESTAMP_TOO_LOW",
+        "this network was refounded, and needs a newer client to write this name",
+      );
     const store = new RegisterStore(this.#view);
     const isRemoval = proposal.value === undefined && store.currentHeader(name) !== undefined;
     if (store.bytesOf(at.client) > limits.registerBytesPerClientMax && !isRemoval)
       return fail("OVER_QUOTA", "this key has used up its quota");
     this.#storeIfNewer(store, name, base);
-    const current = store.currentHeader(name)?.at ?? zeroTimestamp;
+    const current = this.#currentTime(store, name);
     const open = store.proposalHeader(name, at.client);
     if (!this.#mayConsentTo(request, { now: current, open })) {
-      const isOpen = open !== undefined && isLater(open.at, current);
+      const isOpen = open !== undefined && (isLater(open.at, current) || !isLater(at, open.at));
       const blocking = isOpen ? store.proposalOf(name, at.client) : undefined;
       const state = encodeRegisterState(store.newest(name), blocking);
       return ok(this.#respond(request, state, store.writes));
@@ -165,6 +179,11 @@ export class RegisterServer {
       "a server remembers its consent",
     );
     return ok(this.#declare("register-consent", proposal.id, store.writes));
+  }
+
+  #currentTime(store: RegisterStore, name: string): Timestamp {
+    const stored = store.currentHeader(name)?.at ?? zeroTimestamp;
+    return isLater(stored, this.#floor) ? stored : this.#floor;
   }
 
   /** Stores a newer record that the client delivers, if this server missed it. */
@@ -212,7 +231,10 @@ export class RegisterServer {
       return ok(this.#declare("register-stored", id, noWrites));
     // The server verified this proposal before its consent. The id does not cover the signature, so compare all bytes.
     const open = store.proposalOf(name, at.client);
-    const isKnown = open !== undefined && equalBytes(open, encode(proposalValue(record)));
+    const isKnown =
+      open !== undefined &&
+      record.consents.epoch === this.#network.epoch &&
+      equalBytes(open, encode(proposalValue(record)));
     const isValid = isKnown
       ? isCertified("register-consent", this.#trust, { id, certificate: record.consents })
       : isValidRecord(this.#trust, record);

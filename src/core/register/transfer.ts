@@ -139,14 +139,16 @@ export interface TransferTrust {
 }
 
 /**
- * Verifies a delivered value. Returns its timestamp and the writes that store it; `undefined` if it is not valid under
- * its key.
+ * Verifies a delivered value. Returns its timestamp, whether it is its register's latest record, and the writes
+ * that store it; `undefined` if it is not valid under its key.
  */
 export function admitTransferred(
   view: RegisterView,
   value: TransferredValue,
   trust: TransferTrust,
-): { readonly at: Timestamp; readonly writes: RegisterWrites } | undefined {
+):
+  | { readonly at: Timestamp; readonly isNew: boolean; readonly writes: RegisterWrites }
+  | undefined {
   if (value.key.startsWith(registerKeys.from(""))) return admitRecord(view, value, trust);
   return admitProposal(view, value, trust);
 }
@@ -164,10 +166,11 @@ function admitRecord(
   if (!isUnderOwnKey || !(isVouched || isValidRecord({ network, verifier }, record)))
     return undefined;
   const store = new RegisterStore(view);
+  const isNew = isLater(at, store.currentHeader(name)?.at ?? zeroTimestamp);
   store.putRecord(record);
   const storedAt = store.currentHeader(name)?.at ?? zeroTimestamp;
   assert(!isLater(at, storedAt), "the register holds the admitted record or a later one");
-  return { at, writes: store.writes };
+  return { at, isNew, writes: store.writes };
 }
 
 /**
@@ -199,5 +202,5 @@ function admitProposal(
       "the admitted proposal is the client's last one",
     );
   }
-  return { at, writes: store.writes };
+  return { at, isNew: false, writes: store.writes };
 }

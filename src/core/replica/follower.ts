@@ -1,5 +1,6 @@
 import { assert, equalBytes, fail, ok, type Result, StepBuilder } from "../base/index.ts";
 import type { Network, NetworkParent } from "../committee/index.ts";
+import { consensusVerifier } from "../committee/index.ts";
 import type { AcceptedBatch, BatchPoint, BatchRange, CertifiedBatch } from "../consensus/index.ts";
 import { type CertifiedCheckpoint, type Verifier, verifyNote } from "../crypto/index.ts";
 import type { DueRecord, MirrorState, MirrorView } from "../mirror/index.ts";
@@ -185,7 +186,7 @@ export class FollowerHost {
   #onRange(range: BatchRange): Result<readonly FollowerEffect[]> {
     const end = this.#until?.commit;
     const verified = this.#network.consensus.verifyRange(range, this.#last, {
-      verifier: this.#verifier,
+      verifier: consensusVerifier(this.#network, this.#verifier),
       ...(end === undefined ? {} : { until: end }),
     });
     if (!verified.ok) return verified;

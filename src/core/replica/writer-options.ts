@@ -1,6 +1,7 @@
 import { type Author, assert, hasRule } from "../base/index.ts";
 import type { FrameRelay, RelayMode } from "../broadcast/index.ts";
 import type { Network } from "../committee/index.ts";
+import { signatureBinding } from "../committee/index.ts";
 import type { Consensus, Pacing } from "../consensus/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
 import type { MirrorView } from "../mirror/index.ts";
@@ -44,10 +45,13 @@ export function createConsensus(options: WriterOptions, spreading: FrameRelay): 
   assert(options.blockSigner.publicKey === writer.blockKey, "a writer signs blocks with its key");
   assert(options.cosignSigner.publicKey === writer.cosignKey, "a writer cosigns with its key");
   const { records, guard, maySign } = recovery;
+  const bind = hasRule("boundSignatures", recovery.state) ? signatureBinding(network) : undefined;
   return network.consensus.participant({
     author,
-    sign: (message) => options.blockSigner.sign(message),
-    verifier,
+    sign: (message) => options.blockSigner.sign(bind?.(message) ?? message),
+    verifier: bind
+      ? { verify: (key, message, signature) => verifier.verify(key, bind(message), signature) }
+      : verifier,
     pacing,
     records,
     guard: guard.signedUpTo,

@@ -148,6 +148,8 @@ export interface PartialBlob {
    * partial file of its own, so that an unfinished one does not block others.
    */
   readonly by?: string;
+  /** If the same client is sending the blob already, continue in a temporary copy of its partial file. */
+  readonly mayFork?: boolean;
 }
 
 /**
@@ -296,6 +298,11 @@ export interface BlobSpace {
 export interface BlobSuspects {
   /** Called after a blob has become a suspect. */
   onAdded: () => void;
+  /**
+   * Reads the lasting copy of a stored blob: that in the bucket, if it is there, and else that on the disk. It fills no
+   * cache. A damaged blob becomes a suspect. Never rejects.
+   */
+  scrub(blob: SizedBlob, signal: AbortSignal): Promise<void>;
   /** Adds a blob that is needed, and is missing or damaged. */
   add(blob: SizedBlob): void;
   /**
@@ -352,17 +359,37 @@ export class BlobError extends CodedError {
   }
 }
 
+/** A local file to upload. */
+export interface BucketFile {
+  readonly path: string;
+  readonly bytes: number;
+  /** Keeps an existing object, if the service supports conditional writes. For small files, which the caller reads back. */
+  readonly unlessPresent?: boolean;
+}
+
+/** The versions that a bucket may keep of deleted and overwritten objects. */
+export interface BucketVersions {
+  /** Whether the bucket keeps any. It is most reliable after a deletion. */
+  areKept(): Promise<boolean>;
+  /** Whether an object whose name begins with `start` has an old version. */
+  hasOld(start: string): Promise<boolean>;
+  /** Erases all versions of an object but the current one. */
+  removeOld(name: string): Promise<void>;
+}
+
 /** Remote storage for whole, immutable files, by name. */
 export interface Bucket {
   /** Address of the bucket, for messages. */
   readonly where: string;
+  readonly versions?: BucketVersions | undefined;
   /** Uploads a file. Resolves once the bucket has all of it. */
-  put(name: string, file: { readonly path: string; readonly bytes: number }): Promise<void>;
+  put(name: string, file: BucketFile): Promise<void>;
   /** Reads bytes `start` to `end` (exclusive). `undefined` if there is no such file. */
   get(name: string, start: number, end: number): Promise<Uint8Array | undefined>;
   /** Removes a file. Also succeeds if it does not exist. */
   remove(name: string): Promise<void>;
-  list(): AsyncIterable<{ readonly name: string; readonly bytes: number }>;
+  /** Lists the files whose names begin with `start`. */
+  list(start?: string): AsyncIterable<{ readonly name: string; readonly bytes: number }>;
   /** Aborts all requests in flight, and all later ones. */
   close(): void;
 }
@@ -391,7 +418,7 @@ export interface BlobsReport {
   readonly waiting: number;
   /** Whether all content is where it should be. */
   readonly isSettled: boolean;
-  /** Why the migration is currently failing; `undefined` if it is not. */
+  /** Why requests to the bucket are failing; `undefined` if they are not. */
   readonly trouble: string | undefined;
 }
 

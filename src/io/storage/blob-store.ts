@@ -53,6 +53,7 @@ export class FileBlobStore implements BlobStore {
   readonly shared: SharedFiles | undefined;
 
   constructor(deps: {
+    readonly directory: string;
     readonly state: StateStore;
     readonly packs: FileRecordLog;
     readonly large: LargeBlobs;

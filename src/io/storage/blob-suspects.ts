@@ -1,13 +1,21 @@
 import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { BoundedMap, type Digest } from "../../core/base/index.ts";
-import { BlobError, type BlobSuspects, type SizedBlob } from "../ports/index.ts";
+import { diskSpace } from "../files/index.ts";
+import {
+  BlobError,
+  type BlobStore,
+  type BlobSuspects,
+  BucketError,
+  type SizedBlob,
+} from "../ports/index.ts";
 import type { FileBlobErasure } from "./blob-erasure.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { type BlobLocation, type PackedLocation, packName } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import type { LargeBlobs } from "./large-blobs.ts";
 import { indicatesDamage, largeName } from "./large-files.ts";
+import { isObjectIntact, isRecordIntact } from "./object-integrity.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
@@ -20,6 +28,8 @@ const fileName = (digest: Digest, location: BlobLocation): string =>
   location.kind === "large" ? largeName(digest) : packName(location.position.segment);
 
 interface SuspectsDeps {
+  readonly store: Pick<BlobStore, "lend">;
+  readonly directory: string;
   readonly index: BlobIndex;
   readonly large: LargeBlobs;
   readonly packs: FileRecordLog;
@@ -35,8 +45,41 @@ export class FileBlobSuspects implements BlobSuspects {
   readonly #deps: SuspectsDeps;
   readonly #pausedUntilMs = new BoundedMap<Digest, number>(pausedMax, "oldest");
 
+  /** Bytes of the blobs that became suspects because the bucket is unreadable, since it last recovered. */
+  #unreadableBytes = 0;
+
   constructor(deps: SuspectsDeps) {
     this.#deps = deps;
+    if (deps.cold !== undefined)
+      deps.cold.reads.onRecovery = () => {
+        this.#unreadableBytes = 0;
+        this.onAdded();
+      };
+  }
+
+  scrub(blob: SizedBlob, signal: AbortSignal): Promise<void> {
+    // A read that fails has recorded the damage, or the failure of the bucket.
+    return this.#scrub(blob, signal).catch(() => undefined);
+  }
+
+  async #scrub({ digest, size }: SizedBlob, signal: AbortSignal): Promise<void> {
+    const { index, cold, store } = this.#deps;
+    const location = index.get(digest);
+    if (location === undefined) return;
+    const name = fileName(digest, location);
+    if (cold?.cache.isUploaded(name) !== true) {
+      for await (const _ of store.lend(digest, { start: 0, end: size, isAhead: false }))
+        signal.throwIfAborted();
+      return;
+    }
+    const isIntact =
+      location.kind === "packed"
+        ? isRecordIntact(cold.reads, name, { digest, ...location })
+        : isObjectIntact(cold.reads, name, size, signal);
+    if (await isIntact) return;
+    const isRepaired = await cold.repairObject(name);
+    // Compaction may have moved it meanwhile.
+    if (!isRepaired && isDeepStrictEqual(index.get(digest), location)) this.add({ digest, size });
   }
 
   add({ digest, size }: SizedBlob): void {
@@ -83,11 +126,26 @@ export class FileBlobSuspects implements BlobSuspects {
 
   /** Makes a stored blob a suspect if the error of a read indicates damage. Returns the error to throw. */
   onReadError(digest: Digest, error: unknown): unknown {
+    if (error instanceof BucketError) this.#onBucketError(digest);
     if (!indicatesDamage(error)) return error;
     const stored = this.#deps.index.get(digest);
     if (stored !== undefined) this.add({ digest, size: stored.size });
     if (error instanceof BlobError) return error;
     return new BlobError("BLOB_CORRUPT", digest, `blob ${digest}: ${String(error)}`);
+  }
+
+  /**
+   * Has a blob fetched from other hosts if its object stays unreadable. Such copies cannot be evicted, so they may take
+   * only half of the free space.
+   */
+  #onBucketError(digest: Digest): void {
+    const { index, cold, directory } = this.#deps;
+    const location = index.get(digest);
+    if (location === undefined || !cold?.reads.isUnreadable(fileName(digest, location))) return;
+    const { freeBytes, reserveBytes } = diskSpace(directory);
+    if (this.#unreadableBytes + 2 * location.size > freeBytes - reserveBytes) return;
+    this.#unreadableBytes += location.size;
+    this.add({ digest, size: location.size });
   }
 
   size(digest: Digest): number | undefined {
@@ -110,6 +168,8 @@ export class FileBlobSuspects implements BlobSuspects {
     if (entry?.state !== "suspect") return entry?.state === "stored";
     if (!isForced && startedMs < (this.#pausedUntilMs.get(digest) ?? 0)) return false;
     const { location } = entry;
+    // Waiting for the bucket's retries would delay the repair from other hosts.
+    if (!isForced && this.#deps.cold?.reads.isUnreadable(fileName(digest, location))) return false;
     await erasure.during({ digest }, () =>
       location.kind === "large"
         ? this.#recheckLarge(digest)
@@ -139,6 +199,7 @@ export class FileBlobSuspects implements BlobSuspects {
   async #recheckLarge(digest: Digest): Promise<void> {
     const { index, large, cold } = this.#deps;
     const local = await large.files.hashIfIntact(digest);
+    if (local === undefined) await cold?.discover(largeName(digest), this.size(digest) ?? 0);
     const copy = local ?? (await large.files.hashInBucketIfIntact(digest));
     if (copy === undefined || large.volumes.fault !== undefined) return;
     await large.alone(digest, async () => {

@@ -24,6 +24,7 @@ interface UploadedFiles {
  */
 export class ClaimedBucket implements Bucket {
   readonly where: string;
+  readonly versions: Bucket["versions"];
   readonly #bucket: Bucket;
   readonly #directory: string;
   readonly #owner: string;
@@ -32,6 +33,7 @@ export class ClaimedBucket implements Bucket {
   #ownership: "ours" | "free" | undefined;
   #checking: Promise<boolean> | undefined;
   #claiming: Promise<void> | undefined;
+  #isListed = false;
 
   constructor(
     bucket: Bucket,
@@ -42,6 +44,12 @@ export class ClaimedBucket implements Bucket {
     },
   ) {
     this.where = bucket.where;
+    const { versions } = bucket;
+    this.versions = versions && {
+      areKept: () => versions.areKept(),
+      hasOld: (start) => versions.hasOld(start),
+      removeOld: (name) => this.#checkListing().then(() => versions.removeOld(name)),
+    };
     this.#bucket = bucket;
     this.#directory = options.directory;
     this.#owner = options.owner;
@@ -65,7 +73,8 @@ export class ClaimedBucket implements Bucket {
   async #claimNow(): Promise<void> {
     if (await this.#checkOwner()) return;
     const path = await this.#writeTemporaryClaim();
-    await this.#bucket.put(ownerName, { path, bytes: Buffer.byteLength(this.#owner) });
+    const bytes = Buffer.byteLength(this.#owner);
+    await this.#bucket.put(ownerName, { path, bytes, unlessPresent: true });
     // Another host may have claimed the bucket at the same moment.
     if (!(await this.#checkOwner()))
       throw new BucketError(this.where, `the object ${ownerName} is missing after its upload`);
@@ -138,6 +147,7 @@ export class ClaimedBucket implements Bucket {
 
   async put(name: string, file: Parameters<Bucket["put"]>[1]): Promise<void> {
     await (this.#ownership === "ours" ? this.#checkOwner() : this.claim());
+    if (!this.#isListed) await this.#checkListing();
     await this.#bucket.put(name, file);
   }
 
@@ -154,8 +164,20 @@ export class ClaimedBucket implements Bucket {
   }
 
   async *list(): ReturnType<Bucket["list"]> {
-    await this.#checkOwner();
+    await this.#checkListing();
     yield* this.#bucket.list();
+  }
+
+  /** An empty listing proves nothing unless the service lists the owner. Some store `a//b` as `a/b`, and do not. */
+  async #checkListing(): Promise<void> {
+    if (!(await this.#checkOwner()) || this.#isListed) return;
+    for await (const { name } of this.#bucket.list(ownerName))
+      this.#isListed ||= name === ownerName;
+    if (!this.#isListed)
+      throw new BucketError(
+        this.where,
+        `it has the object ${ownerName}, but does not list it; if [blobs] s3 has a prefix with //, write a single / there`,
+      );
   }
 
   close(): void {

@@ -3,10 +3,13 @@ import { mkdir, open, stat, truncate } from "node:fs/promises";
 import { dirname } from "node:path";
 import { BoundedMap, BoundedSet } from "../../core/base/index.ts";
 import { diskSpace, ignoreAbsent, syncDirectory, writeFully } from "../files/index.ts";
-import { type Bucket, BucketError, DiskFullError } from "../ports/index.ts";
+import { DiskFullError } from "../ports/index.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
+import { type BucketReads, rangeBytes } from "./bucket-reads.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
+import { compareWithObject, Mismatches } from "./object-comparison.ts";
+import { ReadAhead } from "./read-ahead.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
 export const restoreUnitBytes: number = 1024 * 1024;
@@ -14,15 +17,15 @@ export const restoreUnitBytes: number = 1024 * 1024;
 const pinnedMs = 30_000;
 /** Files whose last use is remembered. */
 const trackedFilesMax = 4096;
-/** The end of a file that is compared with its object before an eviction. */
-const comparedBytes = 256;
+/** Most bytes in flight before reading ahead pauses, for all files together. */
+const readAheadBytesMax = 64 * 1024 * 1024;
 
 type Range = Readonly<Record<"start" | "end", number>>;
 
 interface ColdCacheDeps {
   readonly directory: string;
   readonly index: ColdIndex;
-  readonly bucket: Bucket;
+  readonly reads: BucketReads;
   readonly volumes: BlobVolumes;
   readonly cacheBytes: number;
   /** Aborts long-running work. */
@@ -35,6 +38,8 @@ interface ColdCacheDeps {
   readonly onMismatch: (name: string) => void;
   /** Whether the disk has a whole and intact file of this size. */
   readonly isIntact: (name: string, size: number) => Promise<boolean>;
+  /** Whether the bucket has one. Throws BucketError. */
+  readonly isObjectIntact: (name: string, size: number) => Promise<boolean>;
 }
 
 /**
@@ -46,14 +51,19 @@ export class ColdCache {
   readonly #deps: ColdCacheDeps;
   /** Maps each file to its last use, in milliseconds of the monotonic clock. */
   readonly #lastUsedMs = new BoundedMap<string, number>(trackedFilesMax, "oldest");
-  /** Ranges that are being restored. Bound: one per range that a read is waiting for. */
+  /** Units that are being restored. Bound: those that reads are waiting for, and `readAheadBytesMax`. */
   readonly #restoring = new Map<string, Promise<boolean>>();
   /** Objects that this process has seen in the bucket. */
   readonly #confirmed = new BoundedSet<string>(trackedFilesMax, "oldest");
+  /** Files that this process has evicted. Whatever they hold now came from their objects. */
+  readonly #evicted = new BoundedSet<string>(trackedFilesMax, "oldest");
   /** Reads that rely on restored bytes. Bound: the reads in progress. */
   readonly #reads = new Set<{ readonly name: string }>();
-  /** How many evictions have begun. */
-  evictions = 0;
+  readonly mismatches: Mismatches = new Mismatches();
+  /** Each write to a file, and each eviction, waits for the one before. Bound: the files that are being changed. */
+  readonly #changes = new Map<string, Promise<unknown>>();
+  /** Bound: the running calls of {@link unlessChanged}. */
+  readonly #watches = new Set<{ readonly name: string; isChanged: boolean }>();
   #eviction: Promise<void> = Promise.resolve();
   /** Bytes on the disk of files that are also in the bucket. */
   #localBytes = 0;
@@ -61,8 +71,6 @@ export class ColdCache {
   #ceilingBytes = Number.POSITIVE_INFINITY;
   /** The hand of the clock algorithm: the search for files to evict continues after this file. */
   #clockHand: string | undefined;
-  /** The file that is being replaced by a hole. */
-  #evicting: { readonly name: string; readonly done: Promise<void> } | undefined;
 
   constructor(deps: ColdCacheDeps) {
     this.#deps = deps;
@@ -87,6 +95,10 @@ export class ColdCache {
     return freeBytes < 1.5 * reserveBytes + restoreUnitBytes;
   }
 
+  uploadedSize(name: string): number | undefined {
+    return this.#deps.index.sizeOf(name);
+  }
+
   isUploaded(name: string): boolean {
     return this.#deps.index.sizeOf(name) !== undefined;
   }
@@ -94,16 +106,15 @@ export class ColdCache {
   /** Whether a file is evicted, and the bucket lacks it: an index from a backup lists deleted objects. Throws BucketError. */
   async isLost(name: string): Promise<boolean> {
     const size = this.#deps.index.sizeOf(name);
-    if (!size || this.#confirmed.has(name)) return false;
-    const stats = await stat(this.#path(name)).catch(ignoreAbsent);
-    if (stats !== undefined && stats.blocks * 512 >= size) return false;
-    if ((await this.#deps.bucket.get(name, size - 1, size))?.length !== 1) return true;
+    if (!size || this.#confirmed.has(name) || (await this.#isWhole(name))) return false;
+    if ((await this.#deps.reads.get(name, size - 1, size)) === undefined) return true;
     this.#confirmed.add(name);
     return false;
   }
 
   /** Counts the local bytes of a file that was just uploaded. */
-  onUploaded(bytes: number): void {
+  onUploaded(name: string, bytes: number): void {
+    this.#evicted.delete(name);
     this.#localBytes += bytes;
   }
 
@@ -116,12 +127,27 @@ export class ColdCache {
    * BucketError.
    */
   async restoreAll(name: string, size: number): Promise<boolean> {
-    for (let offset = 0; offset < size; offset += restoreUnitBytes) {
-      if (this.#deps.signal.aborted) return false;
-      const end = Math.min(size, offset + restoreUnitBytes);
-      if (!(await this.#restore(name, { start: offset, end }))) return false;
+    let offset = 0;
+    for await (const bytes of this.#deps.reads.stream(name, size)) {
+      if (this.#deps.signal.aborted || !(await this.#write(name, bytes, offset))) return false;
+      offset += bytes.length;
     }
-    return true;
+    return offset === size;
+  }
+
+  /** Returns the read-ahead for one sequential read of a file, up to `end`. */
+  readAhead(name: string, end: number): ReadAhead {
+    return new ReadAhead(end, (from, to) => {
+      const inFlightBytes = this.#restoring.size * restoreUnitBytes;
+      if (inFlightBytes >= readAheadBytesMax || this.#deps.reads.isFailing(name)) return false;
+      const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
+      if (freeBytes < 2 * reserveBytes + inFlightBytes + rangeBytes) return false;
+      // The read that needs these bytes reports a failure.
+      this.#pinned(name, () => this.#restore(name, { start: from, end: to })).catch(
+        () => undefined,
+      );
+      return true;
+    });
   }
 
   /** Creates a missing file as a hole, if the bucket has its content. Returns whether the bucket has it. */
@@ -144,52 +170,111 @@ export class ColdCache {
   ): Promise<T | undefined> {
     if (this.#deps.index.sizeOf(name) === undefined) return undefined;
     if (this.#localBytes > 0 && this.#isShort) await this.evict();
-    const pin = { name };
-    this.#reads.add(pin);
-    try {
-      return (await this.#restore(name, range)) ? await read() : undefined;
-    } finally {
-      this.#reads.delete(pin);
-    }
+    const result = await this.#pinned(name, () => this.#readRestored(name, range, read));
+    // The file may have moved to the disk meanwhile.
+    return result ?? (this.isUploaded(name) ? undefined : read());
   }
 
+  async #readRestored<T>(
+    name: string,
+    range: Range,
+    read: () => Promise<T>,
+  ): Promise<T | undefined> {
+    // The rest of a whole file may be its only good copy, so only the damaged range is replaced.
+    const isWhole = !this.#evicted.has(name) && (await this.#isWhole(name));
+    if (isWhole) return (await this.#fill(name, range.start, range.end)) ? read() : undefined;
+    const wasInFlight = this.#unitsOf(name, range).some((unit) => this.#restoring.has(unit));
+    if (!(await this.#restore(name, range))) return undefined;
+    const result = await read();
+    // An eviction may have taken bytes that were requested for another read.
+    if (result || !wasInFlight) return result;
+    return (await this.#restore(name, range)) ? read() : undefined;
+  }
+
+  async #isWhole(name: string): Promise<boolean> {
+    const stats = await stat(this.#path(name)).catch(ignoreAbsent);
+    return stats !== undefined && stats.blocks * 512 >= (this.#deps.index.sizeOf(name) ?? 0);
+  }
+
+  async #pinned<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const pin = { name };
+    this.#reads.add(pin);
+    return work().finally(() => this.#reads.delete(pin));
+  }
+
+  #unitsOf(name: string, { start, end }: Range): readonly string[] {
+    const first = Math.floor(start / restoreUnitBytes);
+    const length = Math.ceil(end / restoreUnitBytes) - first;
+    return Array.from({ length }, (_, i) => `${name} ${first + i}`);
+  }
+
+  /** Requests the units of a range, unless all are in flight. */
   async #restore(name: string, { start, end }: Range): Promise<boolean> {
     const size = this.#deps.index.sizeOf(name);
     if (size === undefined) return false;
     this.#touch(name);
+    const units = this.#unitsOf(name, { start, end });
+    const inFlight = units.flatMap((unit) => this.#restoring.get(unit) ?? []);
+    if (inFlight.length === units.length) return (await Promise.all(inFlight)).every(Boolean);
     const from = start - (start % restoreUnitBytes);
     const to = Math.min(size, Math.ceil(end / restoreUnitBytes) * restoreUnitBytes);
-    const key = `${name} ${from} ${to}`;
-    const restoring = this.#restoring.get(key) ?? this.#fill(name, [from, to]);
-    this.#restoring.set(key, restoring);
-    return restoring.finally(() => this.#restoring.delete(key));
+    const restoring = this.#fill(name, from, to).finally(() => {
+      for (const unit of units)
+        if (this.#restoring.get(unit) === restoring) this.#restoring.delete(unit);
+    });
+    for (const unit of units) this.#restoring.set(unit, restoring);
+    return restoring;
   }
 
   /** Reads a whole file from the bucket, and stores nothing on the disk. Throws BucketError. */
-  async *read(name: string): AsyncGenerator<Uint8Array> {
-    const size = this.#deps.index.sizeOf(name) ?? 0;
-    for (let offset = 0; offset < size; offset += restoreUnitBytes) {
-      const bytes = await this.#get(name, [offset, Math.min(size, offset + restoreUnitBytes)]);
-      if (bytes === undefined) return;
-      yield bytes;
-    }
+  read(name: string): AsyncGenerator<Uint8Array> {
+    return this.#deps.reads.stream(name, this.#deps.index.sizeOf(name) ?? 0);
   }
 
-  async #get(name: string, [from, to]: readonly [number, number]): Promise<Uint8Array | undefined> {
-    const bytes = await this.#deps.bucket.get(name, from, to);
-    if (bytes === undefined || bytes.length === to - from) return bytes;
-    // An object that was cut off is damage, and not an outage.
-    if ((await this.#deps.bucket.get(name, to - 1, to))?.length === 0) return undefined;
-    const reason = `it returned ${bytes.length} of ${to - from} bytes of ${name}`;
-    throw new BucketError(this.#deps.bucket.where, reason);
+  async #fill(name: string, from: number, to: number): Promise<boolean> {
+    const bytes = from < to ? await this.#deps.reads.get(name, from, to) : undefined;
+    return bytes !== undefined && this.#write(name, bytes, from);
   }
 
-  async #fill(name: string, [from, to]: readonly [number, number]): Promise<boolean> {
-    const bytes = await this.#get(name, [from, to]);
-    if (bytes === undefined) return false;
+  async #write(name: string, bytes: Uint8Array, from: number): Promise<boolean> {
     // The file counts as used from now on, so that it is not evicted before the bytes are read.
     this.#touch(name);
-    if (this.#evicting?.name === name) await this.#evicting.done;
+    return this.#change(name, () => this.#writeNow(name, bytes, from));
+  }
+
+  /** The gate for changing the bytes of a file. `work` must check that the file is still in the bucket. */
+  #change<T>(name: string, work: () => Promise<T>): Promise<T> {
+    for (const watch of this.#watches) watch.isChanged ||= watch.name === name;
+    const result = this.idle(name).then(work);
+    const ended: Promise<unknown> = result
+      .catch(() => undefined)
+      .then(() => this.#changes.get(name) === ended && this.#changes.delete(name));
+    this.#changes.set(name, ended);
+    return result;
+  }
+
+  /** Resolves once the changes of a file have ended. After it has left the index, none follows. */
+  async idle(name: string): Promise<void> {
+    await this.#changes.get(name);
+  }
+
+  /** Runs `check` on a local file, and `act` with its result, unless the file has changed meanwhile. Returns whether it did. */
+  async unlessChanged<T>(
+    name: string,
+    check: () => Promise<T>,
+    act: (result: T) => void,
+  ): Promise<boolean> {
+    const watch = { name, isChanged: false };
+    this.#watches.add(watch);
+    const result = await this.idle(name)
+      .then(check)
+      .finally(() => this.#watches.delete(watch));
+    const isValid = !watch.isChanged && !this.#changes.has(name);
+    if (isValid) act(result);
+    return isValid;
+  }
+
+  async #writeNow(name: string, bytes: Uint8Array, from: number): Promise<boolean> {
     const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
     // The log and the state keep the other half.
     if (freeBytes - bytes.length < reserveBytes / 2)
@@ -217,8 +302,9 @@ export class ColdCache {
   /** Measures the bytes on the disk of files that are also in the bucket. */
   async measure(): Promise<void> {
     this.#localBytes = 0;
-    for (const [name, size = 0] of this.#deps.index.entries()) {
+    for (const [name, size] of this.#deps.index.entries()) {
       if (this.#deps.signal.aborted) return;
+      if (size === undefined) continue;
       const stats = await stat(this.#path(name)).catch(() => undefined);
       // A previous process ended between the two calls of truncate in `#evictFile`.
       if (stats !== undefined && stats.size < size && this.#deps.index.sizeOf(name) === size)
@@ -261,7 +347,8 @@ export class ColdCache {
     for (const [name, size] of this.#deps.index.entriesWrapping(this.#clockHand)) {
       if (!this.isFull || this.#deps.signal.aborted) return;
       this.#clockHand = name;
-      if (size !== undefined && !this.#isInUse(name)) await this.#evictFile(name, size);
+      const isEvictable = size !== undefined && !this.#deps.reads.isFailing(name);
+      if (isEvictable && !this.#isInUse(name)) await this.#evictFile(name, size);
     }
     // All remaining files are in use, or were removed in the meantime.
     await this.measure();
@@ -277,21 +364,22 @@ export class ColdCache {
     const stats = await stat(this.#path(name)).catch(() => undefined);
     // A file with a second hard link is the base of a recipe (delta) that has not been expanded yet.
     if (stats === undefined || stats.blocks === 0 || stats.nlink > 1) return;
+    if (this.#deps.isPinned(name) || this.mismatches.isPaused(name)) return;
     const verdict = await this.#compare(name, size, stats);
     // Bytes may be evicted only once the index entry that places them in the bucket is durable.
     await this.#deps.index.flushed();
     // In the meantime the file may have been used, or replaced by one that is not in the bucket.
     const { index, isPinned } = this.#deps;
     if (index.sizeOf(name) !== size || this.#isInUse(name) || isPinned(name)) return;
+    this.mismatches.record(name, verdict === "evict");
     if (verdict === "upload") this.#deps.onMismatch(name);
     if (verdict !== "evict") return;
     this.#confirmed.add(name);
-    this.evictions++;
-    const path = this.#path(name);
-    const done = truncate(path, 0).then(() => truncate(path, size));
-    this.#evicting = { name, done: done.catch(() => undefined) };
-    await done.finally(() => {
-      this.#evicting = undefined;
+    this.#evicted.add(name);
+    await this.#change(name, async () => {
+      if (index.sizeOf(name) !== size) return;
+      await truncate(this.#path(name), 0);
+      await truncate(this.#path(name), size);
     });
     this.#localBytes = Math.max(0, this.#localBytes - stats.blocks * 512);
   }
@@ -301,16 +389,14 @@ export class ColdCache {
    * up only for an intact local file: a missing one may come back.
    */
   async #compare(name: string, size: number, local: Stats): Promise<"evict" | "upload" | "keep"> {
-    const own = Buffer.alloc(Math.min(size, comparedBytes));
-    const start = size - own.length;
-    const remote = await this.#deps.bucket.get(name, start, size);
-    const file = await open(this.#path(name), "r");
-    await file.read(own, 0, own.length, start).finally(() => file.close());
-    const hasSameSize = local.size <= size && remote?.length === own.length;
-    const hasHoles = local.blocks * 512 < local.size;
-    if (hasSameSize && (hasHoles || Buffer.compare(own, remote) === 0)) return "evict";
+    const { reads } = this.#deps;
+    const file = { path: this.#path(name), stats: local, isRestored: this.#evicted.has(name) };
+    const found = await compareWithObject(reads, { name, size }, file);
+    if (found === "same") return "evict";
     if (await this.#deps.isIntact(name, local.size)) return "upload";
-    return hasSameSize ? "evict" : "keep";
+    const isCacheDamaged =
+      found === "other content" && (await this.#deps.isObjectIntact(name, size));
+    return isCacheDamaged ? "evict" : "keep";
   }
 }
 

@@ -5,6 +5,8 @@ import { claimPath } from "./claimed-bucket.ts";
 
 /** Key space of the files in the bucket. Each value is a size; an empty value marks a file to delete there. */
 const space = { start: "f/", end: "f0" };
+/** Key prefix of the files that await deletion only because their upload is not confirmed. */
+const unconfirmedPrefix = "bucket-unconfirmed/";
 /** Key that is set while the content should be on the disk alone. */
 const targetKey = "meta/blobs-in";
 const pageEntries = 1000;
@@ -64,12 +66,20 @@ export class ColdIndex {
     return this.#state.get(`${space.start}${name}`)?.length === 0;
   }
 
-  /** Records that a file is in the bucket, is to be removed there, or is not there. */
-  set(name: string, status: number | "remove" | undefined): void {
+  /** Whether a file awaits deletion only because its upload is not confirmed. */
+  isUnconfirmed(name: string): boolean {
+    return this.#state.get(`${unconfirmedPrefix}${name}`) !== undefined;
+  }
+
+  /** Records that a file is in the bucket, is to be removed there, may be there, or is not there. */
+  set(name: string, status: number | "remove" | "unconfirmed" | undefined): void {
     this.#count(this.sizeOf(name), -1);
     if (typeof status === "number") this.#count(status, 1);
     const size = typeof status === "number" ? bigEndian(status, 6) : new Uint8Array(0);
-    this.#state.write([[`${space.start}${name}`, status === undefined ? undefined : size]]);
+    this.#state.write([
+      [`${space.start}${name}`, status === undefined ? undefined : size],
+      [`${unconfirmedPrefix}${name}`, status === "unconfirmed" ? size : undefined],
+    ]);
   }
 
   /** The entries in the order of their names, from the one after `after` on. */

@@ -2,12 +2,15 @@ import { type FileHandle, open, readdir, rename } from "node:fs/promises";
 import { syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import { isBlobObjectName, packedType, packName, packNumber } from "./blob-location.ts";
+import { hashPrefix } from "./checksums.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { extendFile, restoreUnitBytes } from "./cold-cache.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
 import { isPackName, objectReader } from "./pack-salvage.ts";
 import { packedRecords, scanPack } from "./packed-records.ts";
+import { headBytes } from "./record-reader.ts";
+import type { UnreadPacks } from "./unread-packs.ts";
 
 /**
  * Restores what the index knew about the bucket, after the index was lost or outdated. Files that the disk lacks become
@@ -21,7 +24,7 @@ export async function recoverFromBucket(directory: string, deps: RecoveryDeps): 
   for await (const { name, bytes } of deps.bucket.list()) {
     if (!isBlobObjectName(name)) continue;
     if (isPackName(name)) packs.set(name, bytes);
-    else if ((await extendFile(localPath(directory, name), bytes)) === bytes)
+    else if (await standsFor(localPath(directory, name), { name, bytes }))
       deps.index.set(name, bytes);
   }
   // An unfinished migration was ordered for other volumes, and these may be empty mount points.
@@ -29,6 +32,20 @@ export async function recoverFromBucket(directory: string, deps: RecoveryDeps): 
   if (packs.size === 0) return 0;
   await recoverPacks(directory, packs, deps);
   return highestNumber(packs.keys()) + 1;
+}
+
+/** Extends a large file to the size of its object, unless it is intact without that. Returns whether the sizes agree. */
+async function standsFor(
+  path: string,
+  { name, bytes }: { readonly name: string; readonly bytes: number },
+): Promise<boolean> {
+  const size = await extendFile(path, 0);
+  if (size > 0 && size < bytes) {
+    const file = await open(path, "r");
+    const hasher = await hashPrefix(file, size).finally(() => file.close());
+    if (name.endsWith(hasher.digest())) return false;
+  }
+  return (await extendFile(path, bytes)) === bytes;
 }
 
 interface RecoveryDeps {
@@ -112,11 +129,21 @@ function isHole(bytes: Buffer): boolean {
 }
 
 /** Returns a scan of packs that reads those in the bucket from there, since they may not fit on the disk. */
-export function scanningBucket({ bucket, index }: RecoveryDeps): typeof scanPack {
+export function scanningBucket(
+  { bucket, index }: RecoveryDeps,
+  unread: UnreadPacks,
+): typeof scanPack {
   return async function* (segment, start, end) {
     const name = packName(segment.number);
     if (index.sizeOf(name) === undefined) return yield* scanPack(segment, start, end);
-    for await (const { offset, bytes } of packedRecords(objectReader(bucket, name), { start, end }))
+    let explained = start;
+    for await (const { offset, bytes } of packedRecords(objectReader(bucket, name), {
+      start,
+      end,
+    })) {
+      explained += headBytes + bytes.length;
       yield { position: { segment: segment.number, offset }, type: packedType, bytes };
+    }
+    if (explained < end) unread.set(name, end);
   };
 }

@@ -25,6 +25,8 @@ export interface Need {
   readonly bytes: number;
   /** Whether it may use the reserve. */
   readonly hasPriority: boolean;
+  /** Writes of the parts of one file each state what the whole file lacks, and count once. */
+  readonly file?: string;
 }
 
 /** The bytes that a write may use on the disk of a directory. */
@@ -36,9 +38,8 @@ export function roomIn(directory: string, { hasPriority }: Pick<Need, "hasPriori
 /** Passes on the content of a write, and throws DISK_FULL once the rest no longer fits. */
 export type Meter = (content: AsyncIterable<Uint8Array>) => AsyncIterable<Uint8Array>;
 
-interface Reservation {
+interface Reservation extends Omit<Need, "bytes"> {
   bytes: number;
-  readonly hasPriority: boolean;
 }
 
 /**
@@ -161,8 +162,12 @@ export class DiskBudget implements BlobSpace {
   #roomFor(own: Reservation): number {
     let room = roomIn(this.#directory, own);
     if (own.hasPriority) return room;
-    for (const other of this.#reservations)
-      if (other !== own && other.bytes <= own.bytes) room -= other.bytes;
+    const counted = new Set([own.file ?? own]);
+    for (const other of this.#reservations) {
+      if (other.bytes > own.bytes || counted.has(other.file ?? other)) continue;
+      counted.add(other.file ?? other);
+      room -= other.bytes;
+    }
     return room;
   }
 

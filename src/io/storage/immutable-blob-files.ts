@@ -9,7 +9,7 @@ import {
 } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { packedType, packName, packNumber } from "./blob-location.ts";
-import type { ImmutableFiles } from "./cold-files.ts";
+import type { ImmutableFiles } from "./immutable-files.ts";
 import { ignoreDataLoss, type LargeFiles, largeName } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
@@ -102,8 +102,18 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     return this.#index.packedIn(packNumber(name), "suspect").length > 0;
   }
 
+  async *largeSuspects(): ReturnType<ImmutableFiles["largeSuspects"]> {
+    for await (const [digest, { kind, size }] of this.#index.entries("suspect"))
+      if (kind === "large") yield { name: largeName(digest), size };
+  }
+
+  hasWithheld(name: string): boolean {
+    const digest = digestInName(name);
+    if (digest !== undefined) return this.#store.state(digest) === "withheld";
+    return this.#index.packedIn(packNumber(name), "withheld").length > 0;
+  }
+
   async findSuspects(name: string, size: number): Promise<void> {
-    if (await this.isIntactLocally(name, size)) return;
     const digest = digestInName(name);
     if (digest === undefined) await this.#readPack(packNumber(name));
     else if (this.#store.has(digest)) this.#store.suspects.add({ digest, size });

@@ -141,9 +141,23 @@ export class LargeBlobs {
   }
 
   /** See `BlobStore.putLarge`. */
-  put(blob: PartialBlob, content: AsyncIterable<Uint8Array>, index: IndexEntry): Promise<boolean> {
-    return this.#exclusively(blob, content, (incoming) =>
-      this.#withRoom(blob, (meter) => this.#receive(blob, meter(incoming), index)),
+  async put(
+    blob: PartialBlob,
+    content: AsyncIterable<Uint8Array>,
+    index: IndexEntry,
+  ): Promise<boolean> {
+    const isTaken =
+      blob.mayFork === true && (await this.partials.uploads.isAlive(this.partials.path(blob)));
+    const fork = isTaken ? this.partials.unusedFork(blob) : undefined;
+    if (fork === undefined)
+      return this.#exclusively(blob, content, (incoming) =>
+        this.#withRoom(blob, (meter) => this.#receive(blob, meter(incoming), index)),
+      );
+    return this.#exclusively(fork, content, (incoming) =>
+      this.#withRoom({ ...fork, offset: 0 }, async (meter) => {
+        if (blob.offset > 0) await this.partials.copy(blob, fork);
+        return this.#receive(fork, meter(incoming), index);
+      }).finally(() => rm(this.partials.path(fork), { force: true })),
     );
   }
 
@@ -153,7 +167,8 @@ export class LargeBlobs {
       const lacking = Math.max(0, blob.size - this.partials.allocatedBytes(blob));
       // A file system may compress, or allocate later.
       const bytes = Math.min(lacking, blob.size - blob.offset);
-      const need = { bytes, hasPriority: this.budget.hasPriority(blob.digest) };
+      const file = this.partials.path(blob);
+      const need = { bytes, file, hasPriority: this.budget.hasPriority(blob.digest) };
       return await this.budget.reserve(need, write);
     } catch (cause) {
       const error = toWriteError(blob.digest, cause);
@@ -379,6 +394,8 @@ export class LargeBlobs {
     // The blob is being stored again.
     if (this.#completing.has(digest)) return;
     this.#cold?.scheduleDeletion(largeName(digest));
+    await this.#cold?.cache.idle(largeName(digest));
+    if (this.#completing.has(digest)) return;
     await removeRecipe(this.files.path(digest));
     for (const path of [this.files.path(digest), this.files.checksumPath(digest)])
       await rm(path, { force: true });

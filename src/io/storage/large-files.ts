@@ -201,7 +201,9 @@ export class LargeFiles {
     const checksums = await this.#readChecksums(digest, size);
     let file =
       (mayBlock && openEagerly(this.path(digest), this.blocking)) || (await this.open(digest));
+    const ahead = this.#cold?.readAhead(largeName(digest), end);
     const read: CheckedRead = async (buffer, offset, isIntact) => {
+      ahead?.onRead(offset);
       const attempt = async (): Promise<boolean> =>
         (await file.read(buffer, 0, buffer.length, offset)).bytesRead === buffer.length &&
         isIntact();
@@ -213,6 +215,7 @@ export class LargeFiles {
         await stale.close();
         if (await attempt()) return;
       }
+      ahead?.onMiss(offset);
       const range = { start: offset, end: offset + buffer.length };
       if ((await this.#cold?.whileRestored(largeName(digest), range, attempt)) !== true)
         throw new BlobError(

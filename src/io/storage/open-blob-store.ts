@@ -17,6 +17,7 @@ import { LargeJournal } from "./large-journal.ts";
 import { preparePacks } from "./pack-directory.ts";
 import { scanPack } from "./packed-records.ts";
 import { openRecordLog } from "./record-log.ts";
+import { UnreadPacks } from "./unread-packs.ts";
 
 /**
  * Opens a blob store. Small blobs are packed into the segments of a record log. Each large blob has a file of its own
@@ -67,13 +68,24 @@ export async function openBlobStore(
     durable: durable.segment < firstOpen ? { segment: firstOpen, offset: 0 } : durable,
     scanRecords:
       isLost && claimedBucket
-        ? scanningBucket({ bucket: claimedBucket, index: new ColdIndex(index) })
+        ? scanningBucket(
+            { bucket: claimedBucket, index: new ColdIndex(index) },
+            new UnreadPacks(index),
+          )
         : scanPack,
     // The reserve must suffice to compact a pack.
     segmentBytes:
       segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
   });
-  const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes, isShared });
+  const store = new FileBlobStore({
+    directory,
+    state: index,
+    packs,
+    large,
+    cold,
+    hasRecipes,
+    isShared,
+  });
   try {
     await store.reindex(durable);
     await store.removeStalePartials();

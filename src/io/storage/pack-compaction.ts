@@ -9,7 +9,7 @@ import { packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
-/** An erasure gives up bytes that it has read and found `damaged`, but none that the bucket may still return. */
+/** An erasure gives up bytes that are `damaged` on the disk, but none of an object: the bucket may return it intact later. */
 type MoveResult = "moved" | "damaged" | "unavailable";
 
 /** A segment is sealed early only if it has reached 1/n of its full size. */
@@ -82,7 +82,7 @@ export class PackCompaction {
     const { end } = this.#packs;
     await this.#packs.sync();
     const usage = await this.#measure(end);
-    const sealed = (await this.#packs.sealed()).filter(({ segment }) => segment < end.segment);
+    const sealed = (await this.#sealed()).filter(({ segment }) => segment < end.segment);
     const affected: SparseSegment[] = [];
     for (const pack of [...sealed, { segment: end.segment, bytes: end.offset }]) {
       const { count = 0, bytes = 0 } = usage.get(pack.segment) ?? {};
@@ -93,13 +93,22 @@ export class PackCompaction {
     if (affected.at(-1)?.segment === this.#packs.end.segment) await this.#packs.seal();
     await this.#markEnd();
     await this.#compactAll(affected, usage, { isErasing: true });
-    const empty = (await this.#packs.sealed()).filter(({ bytes }) => bytes === 0);
+    const empty = (await this.#sealed()).filter(({ bytes }) => bytes === 0);
     const left = affected.find((pack) => !empty.some(({ segment }) => segment === pack.segment));
     if (left !== undefined)
       throw new CodedError(
         "BUSY",
         `${packName(left.segment)} has content to erase, and is in use or damaged; try again later, or run: smalti fsck --repair`,
       );
+  }
+
+  /** The file of an uploaded pack is empty for a moment during its eviction, so the index gives its size. */
+  async #sealed(): Promise<readonly SparseSegment[]> {
+    const { cold } = this.#store;
+    return (await this.#packs.sealed()).map(({ segment, bytes }) => ({
+      segment,
+      bytes: cold?.cache.uploadedSize(packName(segment)) ?? bytes,
+    }));
   }
 
   /** Reads a pack. A part that is damaged, or only in the bucket, may be anything. */
@@ -120,7 +129,7 @@ export class PackCompaction {
     const { end } = this.#packs;
     const usage = await this.#measure(end);
     await this.#sealSparse(usage, end);
-    const sparse = (await this.#packs.sealed()).filter(
+    const sparse = (await this.#sealed()).filter(
       ({ segment, bytes }) => bytes > 0 && (usage.get(segment)?.bytes ?? bytes) < bytes / 2,
     );
     // A sealed segment may hold blobs whose callers still wait for a sync. They are in the index once this one ends.
@@ -173,7 +182,8 @@ export class PackCompaction {
     if (!isBeforeMark || [...live, ...left.keys()].some(isLeft)) return 0;
     // A blob that was restored meanwhile may have been missed in both states.
     if (this.#index.restorations !== restorations) return 0;
-    this.#store.cold?.scheduleDeletion(packName(segment));
+    this.#store.cold?.scheduleDeletion(packName(segment), { isErasing });
+    await this.#store.cold?.cache.idle(packName(segment));
     await this.#packs.empty(segment);
     return bytes - liveBytes;
   }
@@ -236,7 +246,7 @@ export class PackCompaction {
     const restored = await cache?.whileRestored(name, range, read);
     const [bytes] = restored ?? (await read());
     if (bytes === undefined || sha256(bytes) !== digest)
-      return restored === undefined && cache?.isUploaded(name) ? "unavailable" : "damaged";
+      return cache?.isUploaded(name) ? "unavailable" : "damaged";
     const moved = this.#packs.append(packedType, bytes);
     await this.#markEnd();
     const state = this.#index.lookup(digest)?.state;

@@ -1,4 +1,5 @@
-import { readdir, rm, stat } from "node:fs/promises";
+import { constants } from "node:fs";
+import { copyFile, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { BoundedMap, BoundedSet, type Digest, isDigest } from "../../core/base/index.ts";
 import { ignoreAbsent, probeFile } from "../files/index.ts";
@@ -10,6 +11,8 @@ const expiryMs = 7 * 86_400_000;
 /** A file that is written in parts counts as in use for this long after the last one, milliseconds. */
 const partPauseMs = 60_000;
 const filesInPartsMax = 1024;
+/** The uploads of one blob that a client may run beside the first. Each begins by copying what that one has. */
+const forksMax = 7;
 
 /** A blob, and the client that sends it. */
 export interface ClientBlob {
@@ -44,6 +47,19 @@ export class PartialFiles implements Disposables {
 
   async size(blob: ClientBlob): Promise<number> {
     return probeFile(this.path(blob))?.size ?? 0;
+  }
+
+  /** Names a further file of the same client, into which nothing is being uploaded. */
+  unusedFork<Blob extends ClientBlob>(blob: Blob): Blob | undefined {
+    return Array.from({ length: forksMax }, (_, i) => ({
+      ...blob,
+      by: `${blob.by ?? ""}fork${i}`,
+    })).find((fork) => !this.uploads.has(this.path(fork)));
+  }
+
+  /** Copies what a file has so far, if it still exists. */
+  async copy(from: ClientBlob, to: ClientBlob): Promise<void> {
+    await copyFile(this.path(from), this.path(to), constants.COPYFILE_FICLONE).catch(ignoreAbsent);
   }
 
   /** The bytes that a file takes on the disk. One that is written in parts has holes. */

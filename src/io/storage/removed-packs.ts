@@ -21,11 +21,15 @@ export class RemovedPacks {
     for (const [name, size] of this.#index.entries("packs/")) if (size === undefined) yield name;
   }
 
-  /** Uploads the copies. Returns which removed files may be deleted now. */
+  /** Uploads the copies. Returns which removed files may be deleted now, and why others must wait. */
   async release({
     seal,
     upload,
-  }: Readonly<Record<"seal" | "upload", () => Promise<void>>>): Promise<(name: string) => boolean> {
+  }: Readonly<Record<"seal" | "upload", () => Promise<void>>>): Promise<{
+    readonly isDue: (name: string) => boolean;
+    readonly obstacle: string | undefined;
+  }> {
+    let obstacle: string | undefined;
     const { all } = this.#removals;
     const due = new Set(this.#removed());
     if (due.size > 0 && this.#index.target === "s3")
@@ -34,10 +38,11 @@ export class RemovedPacks {
         this.#removals.sealed = all;
         await upload();
       } catch (error) {
-        // A bucket at its quota has room only after the deletions. The next upload reports the error.
-        if (!/quota|StorageFull|InsufficientStorage/i.test(messageOf(error))) due.clear();
+        // A bucket at its quota has room only after the deletions.
+        if (!/quota|StorageFull|InsufficientStorage/i.test(messageOf(error).replace(/^\S+: /, "")))
+          obstacle = `removed packs stay in the bucket until their live content is uploaded again: ${messageOf(error)}`;
       }
-    if (this.#removals.all !== all) due.clear();
-    return (name) => !isPackName(name) || due.has(name);
+    if (obstacle !== undefined || this.#removals.all !== all) due.clear();
+    return { isDue: (name) => !isPackName(name) || due.has(name), obstacle };
   }
 }

@@ -1,5 +1,7 @@
 import { createHash } from "node:crypto";
+import { CodedError } from "../../core/base/index.ts";
 import { BucketError } from "../ports/index.ts";
+import { elementsOf, textOf } from "./s3-responses.ts";
 
 /** Most pages of one listing. That many full pages hold 100 million objects. */
 const pagesMax = 100_000;
@@ -15,8 +17,23 @@ export interface S3ListPage {
   readonly nextToken: string | undefined;
 }
 
+/** Rejects a page that only looks successful: the login page of a proxy would count as an empty listing. */
+export function parseListPage(xml: string): S3ListPage {
+  const nextToken = textOf(xml, "NextContinuationToken") || undefined;
+  const objects = [...elementsOf(xml, "Contents")].map((entry) => ({
+    key: textOf(entry, "Key") ?? "",
+    bytes: Number(textOf(entry, "Size")),
+  }));
+  const isValid =
+    /<\/ListBucketResult>|<ListBucketResult[^<>]*\/>/.test(xml) &&
+    (textOf(xml, "IsTruncated") === "true") === (nextToken !== undefined) &&
+    objects.every(({ bytes }) => Number.isSafeInteger(bytes) && bytes >= 0);
+  if (!isValid) throw new CodedError("BUCKET_FAILED", "the response is not a valid object listing");
+  return { objects, nextToken };
+}
+
 /** A listing makes no progress. Another attempt would not end either. */
-export class EndlessListingError extends BucketError {
+class EndlessListingError extends BucketError {
   constructor(address: string, problem: string) {
     super(
       address,

@@ -22,6 +22,18 @@ export class Uploads {
     return this.#running.has(path);
   }
 
+  /** Whether an upload to a file is still receiving. It waits for its next bytes, or until it counts as idle. */
+  async isAlive(path: string): Promise<boolean> {
+    const upload = this.#running.get(path);
+    if (upload === undefined) return false;
+    const { lastDataMs } = upload;
+    while (this.#running.get(path) === upload && performance.now() <= lastDataMs + idleMs) {
+      await sleep(pollMs);
+      if (upload.lastDataMs > lastDataMs) return this.has(path);
+    }
+    return false;
+  }
+
   /**
    * Begins an upload to a file. Returns its content, which ends early if a later upload takes over; `undefined` if
    * another one is making progress. The caller ends it with {@link end}.

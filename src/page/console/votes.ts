@@ -1,5 +1,6 @@
 import { Author, type Digest, limits } from "../../core/base/index.ts";
 import { read } from "../../core/codec/index.ts";
+import { consensusVerifier } from "../../core/committee/index.ts";
 import {
   type Commit,
   type CommitHeaders,
@@ -169,7 +170,7 @@ function dagConfig({ network }: Trust, setting: DagSetting): DagConfig {
 async function buildGraph(
   commitHeaders: readonly CommitHeaders[],
   config: DagConfig,
-  { verifier }: Trust,
+  { network, verifier }: Trust,
 ): Promise<{
   readonly graph: Graph<Vertex>;
   /** The same blocks, with their abstentions. */
@@ -187,7 +188,7 @@ async function buildGraph(
       await new Promise((done) => setTimeout(done));
       sinceMs = performance.now();
     }
-    const verified = verifySignedHeader(signed, config, verifier);
+    const verified = verifySignedHeader(signed, config, consensusVerifier(network, verifier));
     if (!verified.ok || seen.has(verified.value.ref.digest)) continue;
     const { ref, header } = verified.value;
     // A Byzantine writer may sign a block of a round far ahead, to keep this page busy.

@@ -40,7 +40,8 @@ export async function findFile(settings: Settings): Promise<PublishedFile> {
     ({ proven }) => proven.entry?.kind === "file" && proven.entry.digest === digest,
   );
   const [notices, chunks] = await Promise.all([
-    askAll(mirrors, (mirror) => fetchNotices(mirror, digest, newest)),
+    // The only mirror with the newest state may withhold its notices.
+    askAll(mirrors, (mirror) => fetchNotices(mirror, digest, current.at(-1) ?? newest)),
     anyChunkList(current),
   ]);
   const [tree = "", ...names] = path.split("/");

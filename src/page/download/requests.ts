@@ -1,7 +1,7 @@
 import { CodedError, limits } from "../../core/base/index.ts";
 
-/** The time that a mirror may take for one chunk. */
-const chunkTimeoutMs = 30_000;
+/** A mirror must send this many bytes within this time. */
+const minimum = { bytes: 16_384, ms: 30_000 };
 
 /** Safari cannot read a response into a given buffer. Its reader ignores the argument, and allocates. */
 function readerOf(body: ReadableStream): ReadableStreamBYOBReader {
@@ -13,7 +13,10 @@ function readerOf(body: ReadableStream): ReadableStreamBYOBReader {
 }
 
 /** Cuts a body into chunks; the last may be shorter. They share one buffer, so that a large file leaves no garbage. */
-async function* chunksOf(body: ReadableStream): AsyncGenerator<Uint8Array<ArrayBuffer>> {
+async function* chunksOf(
+  body: ReadableStream,
+  count: (bytes: number) => void,
+): AsyncGenerator<Uint8Array<ArrayBuffer>> {
   const reader = readerOf(body);
   const chunk = new Uint8Array(limits.blobChunkBytes);
   let filled = 0;
@@ -22,6 +25,7 @@ async function* chunksOf(body: ReadableStream): AsyncGenerator<Uint8Array<ArrayB
     for (let at = 0; at < next.value.length; ) {
       const piece = next.value.subarray(at, at + chunk.length - filled);
       chunk.set(piece, filled);
+      count(piece.length);
       at += piece.length;
       filled = (filled + piece.length) % chunk.length;
       if (filled === 0) yield chunk;
@@ -34,10 +38,20 @@ export async function* fetchChunks(
   url: string,
   offset = 0,
   signal?: AbortSignal,
+  count?: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array<ArrayBuffer>> {
   const stop = new AbortController();
   const abort = (): void => stop.abort(new CodedError("SILENT", "is too slow"));
-  let timer = setTimeout(abort, chunkTimeoutMs);
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  let owed = 0;
+  const onBytes = (bytes: number): void => {
+    owed -= bytes;
+    if (owed > 0) return;
+    owed = minimum.bytes;
+    clearTimeout(timer);
+    timer = setTimeout(abort, minimum.ms);
+  };
+  onBytes(0);
   signal?.addEventListener("abort", abort, { signal: stop.signal });
   try {
     const { body, ok, status } = await fetch(url, {
@@ -47,11 +61,15 @@ export async function* fetchChunks(
     });
     if (!ok || !body) throw new CodedError("UNEXPECTED_ANSWER", `responded with status ${status}`);
     let at = status === 206 ? offset : 0;
-    for await (const chunk of chunksOf(body)) {
+    const counted = (bytes: number): void => {
+      onBytes(bytes);
+      if (at >= offset) count?.(bytes);
+    };
+    for await (const chunk of chunksOf(body, counted)) {
       clearTimeout(timer);
       if (at >= offset) yield chunk;
       at += chunk.length;
-      timer = setTimeout(abort, chunkTimeoutMs);
+      onBytes(owed);
     }
   } finally {
     clearTimeout(timer);

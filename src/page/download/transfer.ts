@@ -1,8 +1,8 @@
 import { sha256 } from "@noble/hashes/sha2.js";
-import { CodedError, equalBytes, limits, toHex } from "../../core/base/index.ts";
-import type { PublishedFile, Source } from "./find-file.ts";
+import { CodedError, equalBytes, fromHex, limits, toHex } from "../../core/base/index.ts";
+import type { PublishedFile } from "./find-file.ts";
 import { faultText, noMirror } from "./mirrors.ts";
-import { fetchChunks } from "./requests.ts";
+import { SourceRace } from "./race-sources.ts";
 import type { Staging } from "./staging.ts";
 
 interface TransferOptions {
@@ -25,7 +25,8 @@ export async function transfer(
   options: TransferOptions,
 ): Promise<{ readonly staging: Staging; readonly faults: readonly string[] }> {
   const errors = new Map<string, unknown>();
-  let staging = file.chunks && (await stage({ ...options, errors, file }));
+  const chunks = file.size <= limits.blobChunkBytes ? fromHex(file.digest) : file.chunks;
+  let staging = chunks && (await stage({ ...options, errors, file: { ...file, chunks } }));
   // The chunk list may be false, so a mirror that contradicts it is still tried against the digest alone.
   for (const source of file.sources) {
     if (staging || (errors.get(source.mirror) ?? wrongBytes) !== wrongBytes) continue;
@@ -43,13 +44,19 @@ export async function transfer(
 }
 
 async function stage(attempt: Attempt): Promise<Staging | undefined> {
-  const { file, open, onProgress } = attempt;
+  const { file, errors, signal, open, onProgress } = attempt;
+  const race = new SourceRace({
+    ...file,
+    signal,
+    check: (offset, chunk) => checkChunk(file, offset, chunk),
+    onError: (mirror, error) => errors.set(mirror, error),
+  });
   const staging = await open(file.size);
   const hash = sha256.create();
   let bytes = 0;
   let isRight = false;
   try {
-    for await (const chunk of fromAnySource(attempt)) {
+    for await (const chunk of race.chunks()) {
       hash.update(chunk);
       await staging.write(chunk);
       bytes += chunk.length;
@@ -59,30 +66,6 @@ async function stage(attempt: Attempt): Promise<Staging | undefined> {
     return isRight ? staging : undefined;
   } finally {
     if (!isRight) await staging.discard();
-  }
-}
-
-/** Yields the chunks in order. The next source continues where one fails, until all have failed at the same chunk. */
-async function* fromAnySource(attempt: Attempt): AsyncGenerator<Uint8Array<ArrayBuffer>> {
-  const { file, errors, signal } = attempt;
-  const { sources, size } = file;
-  for (let turn = 0, offset = 0, failures = 0; offset < size && failures < sources.length; turn++) {
-    signal.throwIfAborted();
-    const { mirror, url } = sources[turn % sources.length] as Source;
-    try {
-      for await (const chunk of fetchChunks(url, offset, signal)) {
-        await checkChunk(file, offset, chunk);
-        yield chunk;
-        offset += chunk.length;
-        // A source that made progress gets another turn: its connection may only have broken.
-        failures = -1;
-        if (offset === size) return;
-      }
-      errors.set(mirror, wrongBytes);
-    } catch (error) {
-      errors.set(mirror, error);
-    }
-    failures++;
   }
 }
 

@@ -9,10 +9,9 @@ test("a task that stops waiting for its turn never runs, and lets the next one s
   const running = queue.run("key", 2, () => new Promise<void>((done) => (release = done)));
   const abort = new AbortController();
   const aborted = queue.run("key", 2, assert.fail, { signal: abort.signal });
-  const late = queue.run("key", 2, assert.fail, { timeoutMs: 1 });
   const small = queue.run("key", 1, async () => "done");
   abort.abort();
-  await Promise.all([assert.rejects(aborted, BusyError), assert.rejects(late, BusyError)]);
+  await assert.rejects(aborted, BusyError);
   assert.equal(await small, "done");
   release();
   await running;

@@ -5,6 +5,7 @@ import type { AddressInfo } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
+import { briefTimeouts } from "../../../src/app/host/content/fetch-options.ts";
 import { piecesOf } from "../../../src/app/host/content/pieces.ts";
 import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
@@ -33,7 +34,7 @@ describe("a large blob fetched in parts", () => {
   let sent = 0;
   let server: Server;
   let source: string;
-  const by = { base: undefined, timeoutMs: 60_000 };
+  const by = { base: undefined, ...briefTimeouts(60_000) };
 
   before(async () => {
     server = createServer(({ url = "" }, response) => {

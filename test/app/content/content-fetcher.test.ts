@@ -47,6 +47,7 @@ describe("fetching a large file of which a part changed", () => {
   let asked: string[];
   /** Number of requests that the source still answers with "not found". */
   let lacksFor: number;
+  let hasSums = true;
   const old = randomBytes(3_000_000);
   const changed = Buffer.concat([
     old.subarray(0, 1_500_000),
@@ -73,7 +74,7 @@ describe("fetching a large file of which a part changed", () => {
     blobs = await openBlobStore(join(directory, "blobs"), index);
     await blobs.putSmall([{ digest: patchRef.digest, bytes: patch }]);
     await blobs.putLarge({ digest: oldDigest, size: old.length, offset: 0 }, Readable.from([old]));
-    asked = [];
+    [asked, hasSums] = [[], true];
     server = createServer((request, response) => answer(request, response));
     await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
     const source = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -90,10 +91,9 @@ describe("fetching a large file of which a part changed", () => {
 
   function answer(request: IncomingMessage, response: ServerResponse): void {
     const range = /^bytes=(\d+)-(\d+)$/.exec(request.headers.range ?? "");
-    asked.push(
-      `${request.url?.endsWith("/sums") ? "sums" : "bytes"}${range === null ? "" : " of a part"}`,
-    );
-    if (lacksFor-- > 0) {
+    const what = request.url?.endsWith("/sums") ? "sums" : "bytes";
+    asked.push(request.method === "HEAD" ? "head" : `${what}${range === null ? "" : " of a part"}`);
+    if (lacksFor-- > 0 || (what === "sums" && !hasSums)) {
       response.statusCode = 404;
       return void response.end(JSON.stringify({ code: "NOT_FOUND", message: "not yet" }));
     }
@@ -116,9 +116,9 @@ describe("fetching a large file of which a part changed", () => {
     fetcher.ensure(patchRef, { before: () => oldDigest });
 
   test("a source that obtains the blob late is asked only for the changed part", async () => {
-    lacksFor = 1;
+    lacksFor = 7;
     assert.ok((await bring()) !== undefined);
-    assert.deepEqual(asked, ["sums", "sums", "bytes of a part"]);
+    assert.deepEqual(asked.slice(6), ["sums", "head", "sums", "bytes of a part"]);
     assert.equal(blobs.size(digest), changed.length);
   });
 
@@ -131,9 +131,9 @@ describe("fetching a large file of which a part changed", () => {
   });
 
   test("without checksums from any source, the whole blob is fetched", async () => {
-    lacksFor = 3;
+    [lacksFor, hasSums] = [0, false];
     assert.ok((await bring()) !== undefined);
-    assert.deepEqual(asked, ["sums", "sums", "sums", "bytes"]);
+    assert.deepEqual(asked, ["sums", "head", "sums", "bytes"]);
     assert.equal(blobs.size(digest), changed.length);
   });
 });

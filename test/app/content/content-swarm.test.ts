@@ -1,6 +1,5 @@
 // Tier: ci
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, describe, mock, type TestContext, test } from "node:test";
@@ -8,6 +7,7 @@ import { SimBlobStore } from "../../../sim/index.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
 import { ContentSwarm } from "../../../src/app/host/content/content-swarm.ts";
+import { briefTimeouts } from "../../../src/app/host/content/fetch-options.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../../src/app/host/content/index.ts";
 import { joinParts, partBytes, piecesOf } from "../../../src/app/host/content/pieces.ts";
 import { Notifier } from "../../../src/app/shared/async/index.ts";
@@ -158,7 +158,7 @@ describe("fetching an update from several sources", () => {
     const blobs = new SimBlobStore();
     await blobs.putSmall([{ digest: ref.digest, bytes: list }]);
     const given = new Map<string, number>();
-    const quiet = { warn: () => undefined, debug: () => undefined } as never;
+    const quiet = { info: () => undefined, warn: () => undefined, debug: () => undefined } as never;
     const fetcher = new ContentFetcher({
       blobs,
       log: quiet,
@@ -181,7 +181,7 @@ describe("fetching an update from several sources", () => {
     let received = 0;
     const fetcher = new ContentFetcher({
       blobs,
-      log: { warn: () => undefined, debug: () => undefined } as never,
+      log: { info: () => undefined, warn: () => undefined, debug: () => undefined } as never,
       sources: () => [url],
       swarm: { neighbours: () => [url], writers: () => [url] },
       onBytes: (_, bytes) => {
@@ -211,7 +211,7 @@ describe("fetching an update from several sources", () => {
         fetch: async () => true,
         fetchPart: async (source, part) => {
           if (brought >= parts) return false;
-          const by = { base: undefined, timeoutMs: 60_000 };
+          const by = { base: undefined, ...briefTimeouts(60_000) };
           if ((await arriving.fetchPart(source, part, by)) > 0) brought++;
           return true;
         },
@@ -312,7 +312,7 @@ describe("fetching an update from several sources", () => {
     const [blobs, sent] = [new SimBlobStore(), [0, 0]];
     const fetcher = new BlobFetcher({
       blobs,
-      log: { warn: () => undefined, debug: () => undefined } as never,
+      log: { info: () => undefined, warn: () => undefined, debug: () => undefined } as never,
       sources: () => urls.slice(1),
       swarm: { neighbours: () => urls.slice(0, 1), writers: () => [] },
       onBytes: (url, bytes) =>
@@ -450,11 +450,11 @@ describe("fetching an update from several sources", () => {
       pieces,
       missing,
       isOver: () => false,
+      isSlow: (source) => source === urls[0] && slowlyAsked > 0,
       fetchPart: async () => true,
-      fetch: async (source, wanted, signal) => {
+      fetch: async (source, wanted) => {
         if (source === urls[0]) {
           slowlyAsked++;
-          await once(signal, "abort");
           // By the next round, it is not avoided any more.
           setImmediate(() => {
             aheadMs += 2000;

@@ -12,7 +12,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyReply } from "fastify";
 import { sendDelta } from "../../../src/app/client/publish/delta-upload.ts";
 import { DeltaDownload } from "../../../src/app/host/content/delta-download.ts";
-import { LargeContent } from "../../../src/app/host/content/index.ts";
+import { briefTimeouts } from "../../../src/app/host/content/fetch-options.ts";
+import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { blobRoutes } from "../../../src/app/host/gateway/api/blob-routes.ts";
 import {
   configureServer,
@@ -22,6 +23,7 @@ import {
 import { encodeCopies, uploadLargeRoute } from "../../../src/app/shared/api/index.ts";
 import { fetchCuts } from "../../../src/app/shared/delta/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
+import { soleAttempt } from "../../support/http/attempt.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
 import { largePath } from "../../support/storage/large-files.ts";
 
@@ -75,7 +77,7 @@ async function mirrorOf(t: TestContext, base: Buffer, next: Buffer) {
   const [log, { signal }] = [{ debug: () => undefined } as never, new AbortController()];
   const fetcher = new LargeContent({ blobs, log, signal, onBytes });
   const fetchFrom = async (source: string, how: "fetch" | "fetchIfSmallDelta" = "fetch") => {
-    await fetcher[how](source, blob, { timeoutMs: 20_000 });
+    await fetcher[how](source, blob, briefTimeouts(20_000));
     assert.ok(next.equals(await blobs.read(blob.digest)));
     return bytes;
   };
@@ -97,13 +99,9 @@ async function publish(
   const digest = digestOf(next);
   const blob = { id: digest as never, digest, size: next.length, base: digestOf(base), file };
   let bytes = 0;
-  const isSent = await sendDelta(
-    { writer: url, signal: new AbortController().signal },
-    blob,
-    (more) => {
-      bytes += more;
-    },
-  );
+  const isSent = await sendDelta({ writer: url, attempt: soleAttempt() }, blob, (more) => {
+    bytes += more;
+  });
   return isSent ? bytes : undefined;
 }
 
@@ -277,7 +275,12 @@ test("a source that sends a large delta slowly is dropped, without blame", async
   const { blobs } = await storeOf(t, old);
   const [log, { signal }] = [{ debug: () => undefined } as never, new AbortController()];
   const deltas = new DeltaDownload({ blobs, log, signal, onBytes: () => undefined });
-  const limits = { base: digestOf(old), changedMax: 1000, timeoutMs: 2000, isStrict: true };
+  const limits = {
+    base: digestOf(old),
+    changedMax: 1000,
+    timeoutMs: 2000,
+    minimumRate: { bytesPerMs: 1, lagMs: 2000 },
+  };
   assert.equal(
     await deltas.fetch(host.url, { digest: digestOf(next), size: next.length }, limits),
     false,

@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
+import { briefTimeouts } from "../../../src/app/host/content/fetch-options.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -33,7 +34,7 @@ async function setUp(t: TestContext, bytes: Uint8Array, size: number) {
   });
   const honest = await serveFor(t, (_, response) => response.end(content));
   const blobs = new SimBlobStore();
-  const log = { debug: ignore, warn: ignore };
+  const log = { debug: ignore, info: ignore, warn: ignore };
   const fetcher = new BlobFetcher({
     blobs,
     log,
@@ -96,11 +97,11 @@ test("a source is not blamed for the wrong bytes of an earlier one", async (t) =
     Buffer.from([(content[0] ?? 0) ^ 1]),
   ]);
   const large = new LargeContent({ blobs, onBytes: ignore, signal: t.signal } as never);
-  await large.fetch(source, { digest, size: content.length, base: undefined }, { timeoutMs: 5000 });
+  await large.fetch(source, { digest, size: content.length, base: undefined }, briefTimeouts(5000));
   assert.deepEqual([blobs.has(digest), ranges.map(Boolean)], [true, [true, false]]);
 });
 
-test("a fetch ends an overdue transfer of its update, whoever began it", tier("ci"), async (t) => {
+test("a slow transfer of the same update does not hold up a fetch", tier("ci"), async (t) => {
   const { blobs, fetcher, slow, honest, seen } = await setUp(
     t,
     content.subarray(0, -1),
@@ -136,4 +137,24 @@ test("updates that fetch a file from one source share the transfer", async (t) =
     [decoy, update].map((changes) => fetcher.fetch(wanted, { hint: slow, changes })),
   );
   assert.deepEqual([blobs.has(sha256(small)), seen.streams], [true, 1]);
+});
+
+test("a source that adds wrong bytes to a partial file erases an honest one's progress only once", async (t) => {
+  /** Sends a part of what is requested. */
+  const sourceOf = (bytes: Uint8Array, most: number) =>
+    serveFor(t, ({ headers: { range } }, response) => {
+      const start = Number(/\d+/.exec(range ?? "")?.[0] ?? 0);
+      response.writeHead(range ? 206 : 200).end(bytes.subarray(start, start + most));
+    });
+  const [honest, liar] = [
+    await sourceOf(content, 1_000_000),
+    await sourceOf(Buffer.alloc(2 ** 23), 1),
+  ];
+  const blobs = new SimBlobStore();
+  const large = new LargeContent({ blobs, onBytes: ignore, signal: t.signal } as never);
+  const blob = { digest, size: content.length, base: undefined };
+  let rounds = 0;
+  for (; !blobs.has(digest) && rounds < 20; rounds++)
+    for (const source of [liar, honest]) await large.fetch(source, blob, briefTimeouts(5000));
+  assert.equal(rounds, 9);
 });

@@ -9,7 +9,9 @@ import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { hashChunks as listOf } from "../../../src/app/client/local/hash-file.ts";
 import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
-import { LargeContent, LargeIntake } from "../../../src/app/host/content/index.ts";
+import { briefTimeouts } from "../../../src/app/host/content/fetch-options.ts";
+import { LargeIntake } from "../../../src/app/host/content/index.ts";
+import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { blobRoutes } from "../../../src/app/host/gateway/api/blob-routes.ts";
 import {
   configureServer,
@@ -102,7 +104,10 @@ describe("a new version of a stored blob", () => {
     };
     const [log, { signal }] = [{ debug: () => undefined } as never, new AbortController()];
     const fetcher = new LargeContent({ blobs, log, signal, onBytes });
-    await fetcher.fetch(source, { ...blob, base: whole.digest }, { timeoutMs: 20_000 });
+    const fetch = () =>
+      fetcher.fetch(source, { ...blob, base: whole.digest }, briefTimeouts(20_000));
+    // A wrong delta ends the first attempt.
+    await fetch().catch(fetch);
     assert.ok(next.equals(await blobs.read(blob.digest)));
     return { bytes, hasCompared: lend.mock.callCount() > 0, tells: blobs.spliceOf(blob.digest) };
   }
@@ -176,7 +181,10 @@ test("a source that lies about copies costs one attempt, and never a wrong blob"
     };
     const [log, { signal }] = [{ debug: () => undefined } as never, new AbortController()];
     const fetcher = new LargeContent({ blobs, log, signal, onBytes });
-    await fetcher.fetch(source, { ...blob, base: whole.digest }, { timeoutMs: 20_000 });
+    const fetch = () =>
+      fetcher.fetch(source, { ...blob, base: whole.digest }, briefTimeouts(20_000));
+    // A wrong delta ends the first attempt.
+    await fetch().catch(fetch);
     assert.ok(next.equals(await blobs.read(blob.digest)), name);
     assert.ok(name === "none" ? bytes < 100_000 : bytes === next.length, `${name}: ${bytes}`);
   }
@@ -218,7 +226,7 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
     (await Promise.all(Array.from({ length: 40 }, isSent))).every(Boolean);
   for (let start = 0; start < whole.size; start += 2 * MiB) {
     const part = { blob, start, end: Math.min(whole.size, start + 2 * MiB) };
-    await arriving.fetchPart(source, part, { base: undefined, timeoutMs: 20_000 });
+    await arriving.fetchPart(source, part, { base: undefined, ...briefTimeouts(20_000) });
   }
   assert.ok((await areSent()) && (await areSent()), "while it arrives");
   const [meanwhile, isStored] = await Promise.all([areSent(), arriving.finish(blob)]);
@@ -240,7 +248,7 @@ test("a false list of chunks is not cached, nor passed on once the true blob is 
   await arriving.fetchPart(
     source,
     { blob, start: 0, end: MiB },
-    { base: undefined, timeoutMs: 20_000 },
+    { base: undefined, ...briefTimeouts(20_000) },
   );
   const server = configureServer();
   const neighbours = { chunksOf: arriving.chunkList.bind(arriving) };

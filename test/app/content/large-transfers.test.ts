@@ -4,14 +4,13 @@ import { createHash } from "node:crypto";
 import { afterEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { downloadRemainder } from "../../../src/app/client/verify/read/large-blob.ts";
+import { briefTimeouts } from "../../../src/app/host/content/fetch-options.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { enforceMinimumRate } from "../../../src/app/shared/http/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import type { BlobStore } from "../../../src/io/ports/index.ts";
 import { Servers } from "../../support/http/served-heads.ts";
 import { digestOf } from "../../support/mirror/evidence-cast.ts";
-
-const pace = { bytesPerMs: 64, lagMs: 15_000 };
 
 const servers = new Servers();
 afterEach(() => servers.close());
@@ -34,9 +33,12 @@ describe("a blob of the largest size", () => {
       write: async (piece: Uint8Array) => void written.push(piece),
       reset: async () => undefined,
     };
-    await assert.rejects(downloadRemainder(await open(), blob, { sink, hash, pace }), {
-      code: "CUT_SHORT",
-    });
+    await assert.rejects(
+      downloadRemainder(await open(), blob, { sink, hash, limits: briefTimeouts(1000) }),
+      {
+        code: "CUT_SHORT",
+      },
+    );
     assert.equal(Buffer.concat(written).toString(), "abc");
   });
 
@@ -53,7 +55,7 @@ describe("a blob of the largest size", () => {
     const log = { debug: silent, info: silent, warn: silent, error: silent };
     const { signal } = new AbortController();
     const content = new LargeContent({ blobs, log, onBytes: silent, signal });
-    await content.fetch(await open(), { ...blob, base: undefined }, { timeoutMs: 1000 });
+    await content.fetch(await open(), { ...blob, base: undefined }, briefTimeouts(1000));
     assert.equal(text, "abc");
   });
 });
@@ -69,7 +71,7 @@ test("a download that is too slow is aborted, whatever is left to send", async (
   }
   let bytes = 0;
   const read = async (): Promise<void> => {
-    for await (const piece of enforceMinimumRate(dripping(), pace)) {
+    for await (const piece of enforceMinimumRate(dripping(), briefTimeouts(0).minimumRate)) {
       bytes += piece.length;
       // The time that the reader takes does not count.
       nowMs += 60_000;

@@ -1,4 +1,5 @@
 // Tier: ci
+
 import assert from "node:assert/strict";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -8,103 +9,13 @@ import { SimBlobStore } from "../../../sim/index.ts";
 import { ContentClient } from "../../../src/app/client/verify/read/content-client.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { type BlobNeed, bestEffort } from "../../../src/app/host/content/fetch-options.ts";
-import { runTransfers } from "../../../src/app/host/content/run-transfers.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { createBodyServer } from "../../support/http/body-server.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";
 
-/** Runs transfers of [weight, duration, success] in simulated time. Returns when each was aborted, if it was. */
-async function cutAt(
-  t: TestContext,
-  plans: readonly (readonly [weight: number, ms: number, isGood?: boolean, isSpared?: boolean])[],
-): Promise<readonly (number | undefined)[]> {
-  t.mock.timers.enable({ apis: ["setTimeout"] });
-  let nowMs = 0;
-  t.mock.method(performance, "now", () => nowMs);
-  const cut: (number | undefined)[] = plans.map(() => undefined);
-  const transfers = plans.map(([weight, ms, isGood = true, isExempt = false], i) => ({
-    weight,
-    isExempt,
-    run: (signal: AbortSignal) =>
-      new Promise<boolean>((done) => {
-        signal.onabort = () => {
-          cut[i] = nowMs;
-          done(false);
-        };
-        setTimeout(() => {
-          signal.onabort = null;
-          done(isGood);
-        }, ms);
-      }),
-  }));
-  let isOver = false;
-  void runTransfers(transfers, undefined).then(() => {
-    isOver = true;
-  });
-  while (!isOver) {
-    nowMs += 100;
-    t.mock.timers.tick(100);
-    await turn();
-  }
-  return cut;
-}
-
-const races = [
-  [
-    "a transfer that is far slower than another one is aborted",
-    [
-      [10, 100],
-      [10, 60_000],
-    ],
-    [undefined, 3800],
-  ],
-  [
-    "one that brings more has more time",
-    [
-      [10, 100],
-      [100, 60_000],
-      [100, 10_000],
-    ],
-    [undefined, 11_000, undefined],
-  ],
-  [
-    "one that brings less has no less time",
-    [
-      [100, 1000],
-      [1, 60_000],
-    ],
-    [undefined, 11_000],
-  ],
-  [
-    "on a slow line, nothing is aborted",
-    [
-      [10, 50_000],
-      [10, 90_000],
-    ],
-    [undefined, undefined],
-  ],
-  [
-    "a source that fails at once sets no pace",
-    [
-      [10, 100, false],
-      [10, 60_000],
-    ],
-    [undefined, undefined],
-  ],
-  [
-    "a source that is spared is not aborted",
-    [
-      [10, 100],
-      [10, 60_000, true, true],
-    ],
-    [undefined, undefined],
-  ],
-] as const;
-for (const [name, plans, expected] of races)
-  test(name, async (t) => assert.deepEqual(await cutAt(t, plans), expected));
-
-const quiet = { warn: () => undefined, debug: () => undefined } as never;
+const quiet = { info: () => undefined, warn: () => undefined, debug: () => undefined } as never;
 const small = new Map(
   Array.from({ length: 40 }, (_, i) => bytesOf(i, 100)).map((bytes) => [digestOf(bytes), bytes]),
 );
@@ -151,13 +62,19 @@ test("a neighbour that trickles is dropped for a writer, and what it sent is kep
 }, async (t) => {
   const [near, writer] = [await sourceOf(t, 1, "drips"), await sourceOf(t, 40, "ends")];
   await fetchFrom(near.url, writer.url);
-  assert.deepEqual(writer.asked, [40 - near.asked.length]);
+  assert.deepEqual(writer.asked, [40, 39], "a probe, and a request for the rest");
 });
 
 test("a neighbour that gives one blob at a time is not the only source for long", async (t) => {
   const [near, writer] = [await sourceOf(t, 1, "ends"), await sourceOf(t, 40, "ends")];
   await fetchFrom(near.url, writer.url);
   assert.deepEqual([near.asked, writer.asked], [[40, 39, 38], [37]]);
+});
+
+test("nor is one that gives just enough in each round", async (t) => {
+  const [near, writer] = [await sourceOf(t, 3, "ends"), await sourceOf(t, 40, "ends")];
+  await fetchFrom(near.url, writer.url);
+  assert.deepEqual([near.asked.length, writer.asked], [13, [1]]);
 });
 
 test("a neighbour that gives a good part at a time spares the writers", async (t) => {
@@ -208,14 +125,14 @@ async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
   return line;
 }
 
-test("a host on a slow line tries two sources, and from then on waits for one", async (t) => {
+test("a host on a slow line keeps its source, and probes one other for each fetch", async (t) => {
   const all = [bytesOf(1, 50_000), bytesOf(2, 50_000), bytesOf(3, 140_000)];
   const line = await slowLineTo(t, all);
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => line.urls });
   for (const bytes of all)
     await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint: line.urls[0] });
-  assert.equal(line.asked, 2 + all.length);
+  assert.equal(line.asked, 2 * all.length);
 });
 
 test("the only source that has a blob gets its time, however long the others take to deny it", async (t) => {
@@ -233,22 +150,19 @@ test("the only source that has a blob gets its time, however long the others tak
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => [hint, ...others] });
   await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, isNeeded: bestEffort });
-  assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
+  assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 1]);
 });
 
-test("a writer drops a source that trickles as another one gets the content, step by step", {
+test("a writer drops a source that trickles once another one has the content", {
   timeout: 14_000,
 }, async (t) => {
   const hint = (await sourceOf(t, 0, "drips")).url;
-  const all = [...small];
-  let has = 0;
-  const other = createBodyServer((request, response, body) => {
-    // At each poll, the publisher has uploaded another half.
-    if (request.method === "HEAD") has += all.length / 2;
-    const asked =
-      request.method === "HEAD" ? [] : (JSON.parse(String(body)) as { digests: Digest[] }).digests;
-    for (const [digest, bytes] of all.slice(0, has))
-      if (asked.includes(digest)) response.write(Buffer.concat([bulkHeader(digest, 100), bytes]));
+  let requests = 0;
+  const other = createBodyServer((_, response, body) => {
+    const { digests } = JSON.parse(String(body)) as { digests: Digest[] };
+    // The publisher's upload arrives after the second probe.
+    for (const [digest, bytes] of ++requests > 2 ? small : [])
+      if (digests.includes(digest)) response.write(Buffer.concat([bulkHeader(digest, 100), bytes]));
     response.end();
   });
   await new Promise<void>((done) => other.listen(0, "127.0.0.1", done));
@@ -258,14 +172,13 @@ test("a writer drops a source that trickles as another one gets the content, ste
   const fetcher = new BlobFetcher({ ...parts, sources: () => sources });
   t.after(() => fetcher.stop());
   await fetcher.fetch(wanted, { hint });
-  assert.ok(all.every(([digest]) => parts.blobs.has(digest)));
+  assert.ok([...small.keys()].every((digest) => parts.blobs.has(digest)));
 });
 
-/** Starts a writer that says it has every blob, and answers other requests with `answer`. */
+/** Starts a writer that answers every request with `answer`. */
 async function claimant(t: TestContext, answer: (response: ServerResponse) => void) {
   const writer = { url: "", asked: 0 };
-  const server = createServer((request, response) => {
-    if (request.method === "HEAD") return void response.end();
+  const server = createServer((_, response) => {
     writer.asked++;
     answer(response);
   });
@@ -292,7 +205,7 @@ async function fetchOne(t: TestContext, writers: readonly { url: string }[], isN
   assert.ok(parts.blobs.has(digestOf(one)));
 }
 
-// Without the budget, a source that trickles is dropped after 15 s. The shorter time-out below would notice that.
+// Without a comparison, a source that trickles is dropped after 15 s. The shorter timeout below would notice that.
 describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () => {
   test("a source that is slow to respond is tried, although the first one trickles", async (t) => {
     const [hint, honest] = [await claimant(t, drip), await claimant(t, afterSilence(1500))];
@@ -306,15 +219,15 @@ describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () =
     await fetchOne(t, [await claimant(t, afterSilence(1500)), await claimant(t, drip)]);
   });
 
-  test("false claims end ever fewer turns, and make nobody give up the content", async (t) => {
+  test("a source that lacks the content makes nobody give up a slow one", async (t) => {
     const writers = [await claimant(t, afterSilence(4500)), await claimant(t, nothing)];
     await fetchOne(t, writers, bestEffort);
   });
 
-  test("one that is slow does not end its own turn", async (t) => {
+  test("the only source is not interrupted", async (t) => {
     const only = await claimant(t, afterSilence(1500));
     await fetchOne(t, [only]);
-    assert.equal(only.asked, 2);
+    assert.equal(only.asked, 1);
   });
 });
 
@@ -362,13 +275,13 @@ test("a reader does not keep asking for offers of content that all hosts may hav
   assert.equal(writer.asked, 4, "three requests for offers, and one for the content");
 });
 
-test("a client on a slow link tries two servers, although each aborted response delivered some data", async (t) => {
+test("a client on a slow link tries one other server, and stays with the first", async (t) => {
   const all = Array.from({ length: 150 }, (_, i) => bytesOf(i, 1000));
   const line = await slowLineTo(t, all);
   const missing = new Set(all.map(digestOf));
   for await (const { digest } of new ContentClient({ servers: line.urls }).smallBlobs([...missing]))
     missing.delete(digest);
-  assert.deepEqual([missing.size, line.asked], [0, 3]);
+  assert.deepEqual([missing.size, line.asked], [0, 2]);
 });
 
 test("a fetch without sources ends once the blob has arrived by an upload", {
@@ -382,4 +295,26 @@ test("a fetch without sources ends once the blob has arrived by an upload", {
   while (sources.mock.callCount() < 2) await turn();
   await blobs.putSmall([{ digest: digestOf(one), bytes: one }]);
   await assert.doesNotReject(fetched);
+});
+
+test("files that would fit a bulk response arrive from a source whose connections keep breaking", {
+  timeout: 14_000,
+}, async (t) => {
+  const all = new Map(
+    [1, 2].map((i) => bytesOf(i, 300_000)).map((bytes) => [digestOf(bytes), bytes]),
+  );
+  const source = await serveFor(t, ({ url = "", headers: { range } }, response) => {
+    const bytes = all.get(url.slice(-64) as Digest);
+    const start = Number(/\d+/.exec(range ?? "")?.[0] ?? 0);
+    if (bytes === undefined) response.destroy();
+    else response.writeHead(range ? 206 : 200).end(bytes.subarray(start, start + 200_000));
+  });
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => [source] });
+  t.after(() => fetcher.stop());
+  await fetcher.fetch(
+    [...all].map(([digest, { length }]) => [digest, length] as const),
+    {},
+  );
+  assert.ok([...all.keys()].every((digest) => parts.blobs.has(digest)));
 });

@@ -17,12 +17,13 @@ test("a host that is named twice does not keep the next one from being asked", a
 test("busy servers are asked again, but one of them cannot delay the refusal of the others", async () => {
   const run = async (servers: string[]) => {
     let requests = 0;
-    const { isEnough } = await failOver(servers, {
+    const { winner } = await failOver(servers, {
+      stallMs: 1000,
       request: async (code) => {
         if (++requests <= servers.length) throw new ServerError("url", 503, code, "");
       },
     });
-    return [isEnough, requests];
+    return [winner !== undefined, requests];
   };
   assert.deepEqual(await run(["BUSY"]), [true, 2]);
   assert.deepEqual(await run(["BUSY", "NOT_FOUND", "GONE"]), [false, 3]);

@@ -1,4 +1,5 @@
 // Tier: quick
+
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -20,10 +21,12 @@ import {
   signUpdate,
   stateDigest,
 } from "../../../src/core/mirror/index.ts";
+import { soleAttempt } from "../../support/http/attempt.ts";
 import { type Answers, JsonServers, Refusal } from "../../support/http/json-servers.ts";
 import { serveFor } from "../../support/http/local-server.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { Log } from "../../support/mirror/made-log.ts";
+import { tier } from "../../support/scope.ts";
 
 const { network, verifier, signer } = castOf();
 const trust = { network, verifier };
@@ -129,18 +132,18 @@ describe("the outcome of an update", () => {
     await assert.rejects(missing, { code: "APPROVAL_NEEDED", missing: 2 });
   });
 
-  /** Returns how often an update is uploaded whose receipt comes only after two checks of the writers' progress. */
+  /** Returns how often an update is uploaded whose receipt comes only after six checks of the writers' progress. */
   async function uploadsWhile(storedBytes: (check: number) => number): Promise<number> {
-    let [uploads, checks, pollsAfterwards] = [0, 0, 0];
+    let [uploads, checks] = [0, 0];
     const answers: Answers = ({ url }) => {
       if (url.endsWith("/uploads")) uploads++;
       if (!url.includes(id)) return { state: "ordered" };
-      if (url.endsWith("/stored")) return { storedBytes: storedBytes(Math.floor(checks++ / 8)) };
-      return checks >= 12 && pollsAfterwards++ > 4 ? settled : lacks(0);
+      if (url.endsWith("/stored")) return { storedBytes: storedBytes(Math.floor(checks++ / 4)) };
+      return checks >= 24 ? settled : lacks(0);
     };
     const urls = await Promise.all(network.writers.map(() => serve(answers)));
     const writers = network.writers.map((writer, i) => ({ ...writer, http: urls[i] ?? "" }));
-    const leaf = { kind: "file", digest: id, size: 1e9, executable: false } as const;
+    const leaf = { kind: "file", digest: id, size: 1e7, executable: false } as const;
     const list = { tree, baseHeight: 0, changes: [{ path: "f", leaf, expect: "absent" }] } as const;
     const sent = { update, changes: encodeChanges(list), files: new Map() };
     await resubmit({
@@ -151,10 +154,17 @@ describe("the outcome of an update", () => {
     return uploads;
   }
 
-  test("a late receipt causes a second upload only if the writers make no progress", async () => {
-    const counts = await Promise.all([uploadsWhile((check) => check * 1e8), uploadsWhile(() => 5)]);
-    assert.deepEqual(counts, [1, 2]);
-  });
+  test(
+    "a late receipt causes a second upload only if the writers make no progress",
+    tier("ci"),
+    async () => {
+      const counts = await Promise.all([
+        uploadsWhile((check) => check * 1e6),
+        uploadsWhile(() => 5),
+      ]);
+      assert.deepEqual(counts, [1, 2]);
+    },
+  );
 
   const witnessed = async (said: readonly unknown[]): Promise<void> => {
     const writers = await Promise.all(said.map((one) => serve(() => one)));
@@ -193,7 +203,7 @@ test("an upload fails if the writer keeps asking for the same content", async ()
     const changes = new Uint8Array(7);
     const [bases, sizes, progress] = [new Map(), new Map(), new UploadProgress(undefined)];
     const upload = new Upload({ update, changes, files, bases, sizes, progress });
-    await assert.rejects(upload.sendTo(writer, new AbortController()), { code: "INCOMPLETE" });
+    await assert.rejects(upload.sendTo(writer, soleAttempt()), { code: "INCOMPLETE" });
     assert.equal(lists, 3);
   } finally {
     await rm(directory, { recursive: true, force: true });
@@ -228,7 +238,7 @@ test("an upload starts again, once, if the partial file that it resumed was wron
     sizes: new Map([[digest, bytes.length]]),
     progress: new UploadProgress(undefined),
   });
-  await assert.rejects(upload.sendTo(writer, new AbortController()), { code: "BLOB_CORRUPT" });
+  await assert.rejects(upload.sendTo(writer, soleAttempt()), { code: "BLOB_CORRUPT" });
   assert.deepEqual(sentKb, [150, 200]);
 });
 

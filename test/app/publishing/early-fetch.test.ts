@@ -7,6 +7,7 @@ import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ContentFetcher } from "../../../src/app/host/content/content-fetcher.ts";
+import { briefTimeouts } from "../../../src/app/host/content/fetch-options.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { PrefetchService } from "../../../src/app/host/publishing/index.ts";
 import { Author, CodedError } from "../../../src/core/base/index.ts";
@@ -49,7 +50,7 @@ test("an early fetch from a cheater neither delays nor spoils the one from an ho
   assert.equal(await blobs.partialSize(blob.digest, `shortsize${blob.size}`), 0);
   content.fetchEarly(hanging.url, { ...blob, by: "hanging" }, 60_000).catch(() => undefined);
   await once(hanging.server, "request");
-  await content.fetch(honest.url, blob, { timeoutMs: 60_000 });
+  await content.fetch(honest.url, blob, briefTimeouts(60_000));
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -62,7 +63,7 @@ test("the same source is not asked twice", async (t) => {
   const { blobs, content } = host();
   await Promise.all([
     content.fetchEarly(url, { ...blob, by: "p" }, 5000),
-    content.fetch(url, blob, { timeoutMs: 5000 }),
+    content.fetch(url, blob, briefTimeouts(5000)),
   ]);
   assert.deepEqual([blobs.has(blob.digest), asked], [true, 1]);
 });
@@ -76,7 +77,7 @@ test("nobody waits for an early fetch of another size", { timeout: 20_000 }, asy
   const { blobs, content } = host();
   content.fetchEarly(url, { ...blob, size: 2 ** 40, by: "p" }, 60_000).catch(() => undefined);
   await once(server, "request");
-  await content.fetch(url, blob, { timeoutMs: 60_000 });
+  await content.fetch(url, blob, briefTimeouts(60_000));
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -88,7 +89,7 @@ test("an early fetch that fails says nothing about the source", async (t) => {
   });
   const { blobs, content } = host();
   const early = assert.rejects(content.fetchEarly(url, { ...blob, by: "p" }, 5000));
-  await Promise.all([early, content.fetch(url, blob, { timeoutMs: 5000 })]);
+  await Promise.all([early, content.fetch(url, blob, briefTimeouts(5000))]);
   assert.ok(blobs.has(blob.digest));
 });
 
@@ -100,7 +101,7 @@ test("a source that was too slow for an early fetch gets no second turn", async 
   );
   const both = [
     content.fetchEarly(url, { ...blob, by: "p" }, 5000),
-    content.fetch(url, blob, { timeoutMs: 5000 }),
+    content.fetch(url, blob, briefTimeouts(5000)),
   ];
   await Promise.all(both.map((one) => assert.rejects(one, { code: "TOO_SLOW" })));
   assert.equal(put.mock.callCount(), 1);
@@ -110,7 +111,7 @@ test("a source cannot skip bytes by a range that nobody asked for", async (t) =>
   const { url } = await sourceOf(t, (_, response) => void response.writeHead(206).end(bytes));
   const { blobs, content } = host();
   await blobs.putPart({ ...blob, offset: 0 }, [Buffer.alloc(blob.size + 1)]);
-  await content.fetch(url, blob, { timeoutMs: 5000 });
+  await content.fetch(url, blob, briefTimeouts(5000));
   assert.ok(blobs.has(blob.digest));
 });
 

@@ -18,6 +18,7 @@ import {
   storedWire,
 } from "../../../src/core/register/index.ts";
 import { encodeRegisterState } from "../../../src/core/register/messages.ts";
+import { proposalValue } from "../../../src/core/register/proposal.ts";
 import {
   clientOf,
   type Lie,
@@ -55,7 +56,8 @@ const askLiarFirst = (t: TestContext): void => {
 };
 
 describe("a client's register operations while one of four servers lies", () => {
-  test("a refusal with another register's value does not lose an acknowledged write", async () => {
+  test("a refusal with another register's value does not lose an acknowledged write", async (t) => {
+    askLiarFirst(t);
     const net = new RegisterServers();
     writeAll(net, ["busy", "1"], ["busy", "2"], ["busy", "3"], ["x", "1"], ["x", "2"]);
     const busy = encodeRegisterState(
@@ -63,7 +65,11 @@ describe("a client's register operations while one of four servers lies", () => 
       undefined,
     );
     for (let i = 0; i < 20; i++) {
-      await clientOf(net, isAbout("prepare", busy)).write("x", Buffer.from(`${i}`), signer(`${i}`));
+      await clientOf(net, isAbout("prepare", busy)).write(
+        "x",
+        Buffer.from(`${i}`),
+        signer(i === 0 ? "alice" : `${i}`),
+      );
       assert.equal(text((await clientOf(net).read("x")).record), `${i}`);
     }
   });
@@ -110,16 +116,30 @@ describe("a client's register operations while one of four servers lies", () => 
     }
   });
 
-  test("a refusal without a reason costs no second attempt", async (t) => {
-    askLiarFirst(t);
-    const asked: number[] = [];
-    const refuse = isAbout("prepare", encodeRegisterState(undefined, undefined));
-    const client = clientOf(new RegisterServers(), (author, request) => {
-      if (request.kind === "prepare") asked.push(author);
-      return refuse(author, request);
+  for (const reason of ["nothing", "the proposal itself"])
+    test(`a refusal that shows ${reason} costs no second attempt`, async (t) => {
+      askLiarFirst(t);
+      const asked: number[] = [];
+      const client = clientOf(new RegisterServers(), (author, request) => {
+        if (request.kind !== "prepare") return undefined;
+        asked.push(author);
+        const open = reason === "nothing" ? undefined : encode(proposalValue(request.proposal));
+        return author === 3 ? encodeRegisterState(undefined, open) : undefined;
+      });
+      await client.write("x", Buffer.from("v"), signer("alice"));
+      assert.deepEqual(asked.sort(), all);
     });
-    await client.write("x", Buffer.from("v"), signer("alice"));
-    assert.deepEqual(asked.sort(), all);
+
+  test("a write continues if more than f servers refuse with a later record alone", async () => {
+    const net = new RegisterServers();
+    const later = net.propose("bob", "x", 1, "later");
+    const record = net.record(later, net.consents(later, all));
+    const client = clientOf(net, (_, request) =>
+      request.kind === "prepare" && request.base === undefined
+        ? encodeRegisterState(encodeRecord(record), undefined)
+        : undefined,
+    );
+    assert.equal((await client.write("x", Buffer.from("v"), signer("alice"))).record.at.n, 2);
   });
 
   test("servers reject a record with a corrupted signature, and a valid one replaces it", () => {
@@ -448,6 +468,23 @@ describe("successive committees", () => {
     assert.equal(text(heldAt(hosts.stores[7], "x")), "v");
   });
 
+  test("a member that missed two replacements fetches from the committee between them", async () => {
+    const net = new RegisterServers();
+    writeAll(net, ["x", "v"]);
+    const hosts = new RegisterHosts(net, 11);
+    await hosts.enter(net.network, all);
+    const one = nextOf(net.network, [4, 5, 6, 7]);
+    await hosts.enter(one, [...all, 4, 5, 6]);
+    await until(() => [4, 5, 6].every((i) => hosts.replicas[i]?.isComplete === true));
+    for (const i of all) await hosts.replicas[i]?.removeAll();
+    // Host 6 falls silent, so the last committee needs host 7 for a quorum of the one before.
+    hosts.lie = (author) => (author === 6 ? new Error("no answer") : undefined);
+    await hosts.enter(nextOf(one, [7, 8, 9, 10]), [...all, 4, 5, 7, 8, 9, 10]);
+    await until(() => [7, 8, 9, 10].every((i) => hosts.replicas[i]?.isComplete === true));
+    await hosts.stop();
+    assert.equal(text(heldAt(hosts.stores[10], "x")), "v");
+  });
+
   test("a member hands over the registers of an epoch that it never entered", async () => {
     const net = new RegisterServers();
     writeAll(net, ["x", "of the first epoch"]);
@@ -485,7 +522,7 @@ describe("successive committees", () => {
     await reborn.enter(next, { isIntact: true });
     assert.deepEqual(
       [...store.range({ start: "b/", end: "r0" })].map(([key]) => key),
-      ["m/periods"],
+      ["m/periods", "m/whole"],
     );
   });
 });

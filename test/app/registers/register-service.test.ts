@@ -8,6 +8,7 @@ import { setImmediate } from "node:timers/promises";
 import { SimStateStore } from "../../../sim/kernel/stores.ts";
 import type { RegisterTransport } from "../../../src/app/client/registers/index.ts";
 import { ChangeWaiters } from "../../../src/app/host/register-server/change-waiters.ts";
+import { GroupCommit } from "../../../src/app/host/register-server/group-commit.ts";
 import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";
@@ -199,6 +200,16 @@ describe("the register service of a host", () => {
     }
   });
 
+  test("what a transfer has written is synced once, before the first response", async () => {
+    let syncs = 0;
+    const commit = new GroupCommit({ write: () => undefined, flushed: async () => void syncs++ });
+    commit.writeTransferred(new Map());
+    assert.equal(syncs, 0);
+    await commit.settled("stable");
+    await commit.settled("notice");
+    assert.equal(syncs, 1);
+  });
+
   test("a host that left the committee deletes its registers once others have them", async () => {
     const store = new SimStateStore(() => undefined);
     const replica = openReplica(store);
@@ -209,7 +220,7 @@ describe("the register service of a host", () => {
     await replica.enter(nextOf(net.network), { isIntact: true });
     await replica.removeAll();
     const left = [...store.range({ start: "", end: "~" })].map(([key]) => key);
-    assert.deepEqual(left, ["m/periods"]);
+    assert.deepEqual(left, ["m/periods", "m/whole"]);
   });
 
   test("registers survive a restart, and a malformed request is refused", async () => {

@@ -33,7 +33,7 @@ test("after a refounding, a new writer that is cut off does not take silence for
     wasMember: false,
     self: "self",
     nowMs: () => scheduler.nowMs,
-    store: new SimStateStore(() => undefined),
+    view: new SimStateStore(() => undefined),
     transport: { ask, later, nonce: () => group },
   } as unknown as ConstructorParameters<typeof RegisterTransfer>[0]);
   let isComplete = false;

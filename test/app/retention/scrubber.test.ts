@@ -47,7 +47,7 @@ test("scrubbing finds a damaged blob when its turn comes in the period", async (
 test("an empty store is listed once per period", async () => {
   let looks = 0;
   const blobs = {
-    lend: () => assert.fail("there is no blob to read"),
+    suspects: { scrub: () => assert.fail("there is no blob to read") },
     all: () => {
       looks++;
       return Readable.from([]);

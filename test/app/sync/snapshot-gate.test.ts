@@ -203,9 +203,7 @@ test("a check reports an unreadable list, and repairs it", async () => {
   await copy([snapshot, ...pieces]);
   offerSnapshot(store.state, snapshot);
   breakFile(disk, snapshot, "read");
-  async function* fromPeer(piece: SnapshotRef) {
-    yield await contentOf(piece);
-  }
+  const fromPeer = async (piece: SnapshotRef) => contentOf(piece);
   for (const fetchPiece of [undefined, fromPeer]) {
     const found = [];
     const { signal } = new AbortController();

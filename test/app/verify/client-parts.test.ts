@@ -10,7 +10,6 @@ import fc from "fast-check";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { ServerPool } from "../../../src/app/client/verify/read/server-pool.ts";
 import { findOverlap } from "../../../src/app/shared/delta/index.ts";
-import { CodedError } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 
 const chunkBytes = 8;
@@ -111,34 +110,6 @@ test("a hanging server does not delay the answer of another", async () => {
   const value = await pool.first("a thing", answer, { hedgeMs: 100 });
   clearInterval(keepAlive);
   assert.equal(value, servers[1], "it waited for the hanging server");
-});
-
-test("a server is left for being slow only while another one may be faster", async () => {
-  const pool = new ServerPool({ servers: ["http://a.invalid", "http://b.invalid"] });
-  const asked: string[] = [];
-  /** One server sends 20 bytes per millisecond, the other one 1.2: it wants to hold the client back. */
-  const get = (server: string) => {
-    asked.push(`${server.at(7)}${pool.pace}`);
-    const rate = server === "http://b.invalid" ? 20 : 1.2;
-    if (rate < pool.pace) throw new CodedError("TOO_SLOW", `${rate} kB/s`);
-    return Promise.resolve({ ok: true as const, value: server });
-  };
-  assert.equal(await pool.first("a file", get), "http://b.invalid");
-  assert.deepEqual(asked.splice(0), ["a64", "b64", "a16", "b16"]);
-  assert.equal(await pool.first("the next file", get), "http://b.invalid");
-  const never = () => Promise.reject(new CodedError("TOO_SLOW", "nothing"));
-  await assert.rejects(pool.first("a file", never), /nothing/);
-});
-
-test("silence is no slow line", async () => {
-  const pool = new ServerPool({ servers: ["http://a.invalid"] });
-  let asked = 0;
-  const silent = () => {
-    asked++;
-    return Promise.reject(new CodedError("SILENT", "no answer within 15000 ms"));
-  };
-  await assert.rejects(pool.first("a file", silent), /no answer/);
-  assert.deepEqual([asked, pool.pace], [1, 64]);
 });
 
 test("a slow server is not blamed for the failure of its cancelled request", async () => {

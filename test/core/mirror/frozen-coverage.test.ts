@@ -33,6 +33,11 @@ const exemptions: Readonly<Record<string, Exemption>> = {
     percentMin: 75,
   },
   "accountability/verdict": { reason: splitEvidence, neverRun: ["judge"] },
+  "committee/bound-signatures": {
+    reason: unreleased,
+    neverRun: ["signatureBinding", "consensusVerifier"],
+    percentMin: 0,
+  },
   "committee/changes": { reason: unreleased, neverRun: ["budgetFault"] },
   "committee/three-writers": { reason: unreleased, percentMin: 80 },
   "mirror/keys": {

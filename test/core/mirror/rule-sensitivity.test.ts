@@ -17,6 +17,7 @@ const outsideExecution: Readonly<Record<string, string>> = {
   guardedRenewals: "the change lists that writers propose for renewals",
   sparedFiles: "the change lists that writers propose for signature updates",
   loggedCertificates: "the write-ahead log and the votes of PBFT writers",
+  registerFloor: "the consents of register servers, which are not ordered",
   attestedTime: "which blocks count as votes in the DAG; execution gets the resulting order",
 };
 

@@ -370,6 +370,48 @@ describe("mishaps with a bucket lose nothing", () => {
     assert.ok(!isInBucket(secret));
   });
 
+  test("a pack that a listing omits is not overwritten unread", async (t) => {
+    const later = randomBytes(1000);
+    await moved();
+    await undone((store) => putSmall(store, later).then(() => fill(store)));
+    const entries = [...bucket.files].filter(([, bytes]) => !Buffer.from(bytes).includes(later));
+    async function* incomplete() {
+      for (const [name, { length }] of entries) yield { name, bytes: length };
+    }
+    // The first listing only looks for the owner.
+    t.mock.method(bucket, "list", incomplete, { times: 2 });
+    await during(async (store) => {
+      await fill(store);
+      await settled(store);
+      await areReadable(store, [sha256(later)]);
+    });
+  });
+
+  test("an index from the time of an unconfirmed upload deletes no evicted file", async (t) => {
+    const [state, copy] = [join(work, "a", "state"), join(work, "copy")];
+    const bytes = randomBytes(300_000);
+    const digest = sha256(bytes);
+    await during((store) => putSmall(store).then(() => settled(store)));
+    const put = bucket.put.bind(bucket);
+    const failing = t.mock.method(bucket, "put", (...args: Parameters<typeof put>) =>
+      args[0] === "owner" ? put(...args) : Promise.reject(new Error("timeout")),
+    );
+    await during(async (store) => {
+      await store.putLarge({ digest, size: bytes.length, offset: 0 }, inPieces(bytes));
+      await troubleOf(store);
+    });
+    failing.mock.restore();
+    await cp(state, copy, { recursive: true });
+    await during(settled);
+    await loseIndex();
+    await rename(copy, state);
+    await during(async (store) => {
+      await settled(store);
+      assert.ok(await store.suspects.recheck(digest, { isForced: true }));
+      await areReadable(store, [digest]);
+    });
+  });
+
   test("an erasure reaches a pack whose upload was not confirmed", async (t) => {
     const [secret, put] = [randomBytes(1000), bucket.put.bind(bucket)];
     await during(async (store) => {
@@ -461,6 +503,84 @@ describe("mishaps with a bucket lose nothing", () => {
     });
     await loseIndex();
     await during((store) => areReadable(store, [kept]));
+  });
+
+  test("an erasure gives up no other file of a pack that comes back wrong for a while", async (t) => {
+    const [, erased = assert.fail(), kept = assert.fail()] = await moved();
+    await during(async (store) => {
+      const get = bucket.get.bind(bucket);
+      const garbling = t.mock.method(
+        bucket,
+        "get",
+        async (name: string, from: number, to: number) =>
+          name.startsWith("packs/") ? new Uint8Array(to - from) : get(name, from, to),
+      );
+      store.erasure.hide(erased);
+      await assert.rejects(store.erasure.erase([erased]), { code: "BUSY" });
+      garbling.mock.restore();
+      assert.ok(await store.suspects.recheck(kept, { isForced: true }));
+    });
+  });
+
+  test("a blob that a rebuild misread is found when its pack is read again", async (t) => {
+    const all = await moved();
+    await loseIndex();
+    const get = bucket.get.bind(bucket);
+    let isFirst = true;
+    t.mock.method(bucket, "get", async (name: string, from: number, to: number) => {
+      if (!name.startsWith("packs/") || to - from < 100 || !isFirst) return get(name, from, to);
+      isFirst = false;
+      return new Uint8Array(to - from);
+    });
+    await during(async (store) => {
+      await until(() => all.every((digest) => store.has(digest)), 20_000, "all blobs are known");
+      await areReadable(store, all);
+    });
+  });
+
+  test("a withheld file leaves the bucket only once the disk has it intact", async (t) => {
+    const [withheld] = await moved();
+    const get = bucket.get.bind(bucket);
+    const garbling = t.mock.method(bucket, "get", async (name: string, from: number, to: number) =>
+      name.startsWith("large/") ? new Uint8Array(to - from) : get(name, from, to),
+    );
+    await during(async (store) => {
+      store.erasure.hide(withheld);
+      const moving = moveBack(store);
+      assert.match(await troubleOf(store), /missing or damaged/);
+      garbling.mock.restore();
+      await moving;
+      store.erasure.restore(withheld);
+      await areReadable(store, [withheld]);
+    });
+  });
+
+  test("a pack with one damaged blob is kept if its object is damaged too", async () => {
+    const [, , kept = assert.fail()] = await moved({ cacheBytes: 1e9 });
+    const name = bucket.content.filter((one) => one.startsWith("packs/")).sort()[0] ?? "";
+    bucket.files.get(name)?.fill(1);
+    await flipByte(join(work, "a", "blobs", name), 100, 8);
+    await during(async (store) => {
+      await settled(store);
+      await areReadable(store, [kept]);
+    });
+  });
+
+  test("files that the bucket keeps refusing block no others", async (t) => {
+    const put = bucket.put.bind(bucket);
+    const refused = new Set<string>();
+    t.mock.method(bucket, "put", async (name: string, file: Parameters<typeof put>[1]) => {
+      if (name.startsWith("large/") && refused.size < 4) refused.add(name);
+      return refused.has(name) ? Promise.reject(new Error("too large")) : put(name, file);
+    });
+    await during(async (store) => {
+      for (const bytes of Array.from({ length: 6 }, () => randomBytes(300_000)))
+        await store.putLarge(
+          { digest: sha256(bytes), size: bytes.length, offset: 0 },
+          inPieces(bytes),
+        );
+      await until(() => bucket.content.length === 2, 20_000, "the others are uploaded");
+    });
   });
 
   test("a pack stays in the bucket while the upload of its copies fails", async (t) => {

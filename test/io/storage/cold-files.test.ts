@@ -1,4 +1,5 @@
 // Tier: ci
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { statSync } from "node:fs";
@@ -6,8 +7,9 @@ import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import type { Bucket, StateStore } from "../../../src/io/ports/index.ts";
+import { type Bucket, BucketError, type StateStore } from "../../../src/io/ports/index.ts";
 import { BlobIndex } from "../../../src/io/storage/blob-index.ts";
 import { ColdCache } from "../../../src/io/storage/cold-cache.ts";
 import { ColdIndex } from "../../../src/io/storage/cold-index.ts";
@@ -222,5 +224,116 @@ test("a new file reaches the bucket without a scan of either index", async (t) =
     await until(() => bucket.content.length === 1 && isSettled(), 20_000, "the file is moved");
     assert.deepEqual([scans.mock.callCount(), searches.mock.callCount()], [0, 0]);
     assert.deepEqual([store.cold?.report().files, store.cold?.report().bytes], [1, 1000]);
+  });
+});
+
+/** Stores a blob, and waits until the bucket has the only copy. */
+async function evicted(store: FileBlobStore, directory: string, bytes?: number) {
+  const blob = await keep(store, bytes);
+  const path = largePath(join(directory, ".."), blob.digest);
+  await until(() => statSync(path).blocks === 0, 20_000, "the file is in the bucket alone");
+  return blob;
+}
+
+test("a file is not evicted while any byte of its object is wrong", async (t) => {
+  const bucket = new PlainBucket();
+  const put = bucket.put.bind(bucket);
+  let uploads = 0;
+  t.mock.method(bucket, "put", async (name: string, file: Parameters<typeof put>[1]) => {
+    await put(name, file);
+    if (name !== "owner" && uploads++ === 0) bucket.files.get(name)?.fill(0, 5_000_000, 5_000_100);
+  });
+  await withStore(bucket, async (store, directory) => {
+    const { digest, content } = await evicted(store, directory, 9_000_000);
+    assert.ok(content.equals(bucket.files.get(large(digest)) ?? Buffer.alloc(0)));
+    assert.equal(uploads, 2);
+  });
+});
+
+test("a sequential read keeps several ranges in flight, and a short one requests no more", async (t) => {
+  const bucket = new PlainBucket();
+  await withStore(bucket, async (store, directory) => {
+    const blob = await evicted(store, directory, 40 * 2 ** 20);
+    const get = bucket.get.bind(bucket);
+    const seen = { inFlight: 0, most: 0, requests: 0, bytes: 0 };
+    t.mock.method(bucket, "get", async (name: string, from: number, to: number) => {
+      seen.most = Math.max(seen.most, ++seen.inFlight);
+      seen.requests++;
+      seen.bytes += to - from;
+      await setImmediate();
+      seen.inFlight--;
+      return get(name, from, to);
+    });
+    assert.ok(await read(store, blob, 39 * 2 ** 20));
+    assert.deepEqual([seen.requests, seen.bytes], [1, 2 ** 20]);
+    assert.ok(blob.content.equals(await store.read(blob.digest)));
+    // Ten ranges suffice, but the cache has no room, so it may evict a piece before it is read.
+    assert.ok(seen.requests <= 20, `${seen.requests} requests`);
+    assert.ok(seen.most >= 2);
+  });
+});
+
+test("the scrubber reads objects, and fills no cache", async () => {
+  const bucket = new PlainBucket();
+  await withStore(bucket, async (store, directory) => {
+    const [intact, damaged] = [await evicted(store, directory), await evicted(store, directory)];
+    bucket.files.get(large(damaged.digest))?.fill(0, 1000, 1100);
+    for await (const blob of store.all())
+      await store.suspects.scrub(blob, new AbortController().signal);
+    assert.deepEqual(
+      [intact, damaged].map(({ digest }) => store.state(digest)),
+      ["stored", "suspect"],
+    );
+    assert.equal(store.cold?.report().hereBytes, 0);
+  });
+});
+
+test("an unreadable object is reported at once, and becomes a suspect if it stays so", async (t) => {
+  const bucket = new PlainBucket();
+  let aheadMs = 0;
+  const real = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => real() + aheadMs);
+  await withStore(bucket, async (store, directory) => {
+    const blob = await evicted(store, directory);
+    await until(() => store.cold?.report().isSettled === true, 20_000, "nothing is left to do");
+    const refusing = t.mock.method(bucket, "get", async () => {
+      throw new BucketError("memory", "HTTP 403 InvalidAccessKeyId");
+    });
+    await assert.rejects(read(store, blob), BucketError);
+    assert.match(store.cold?.report().trouble ?? "", /cannot be read.*InvalidAccessKeyId/);
+    assert.equal(store.state(blob.digest), "stored");
+    aheadMs = 21_000;
+    await assert.rejects(read(store, blob), BucketError);
+    assert.equal(store.state(blob.digest), "suspect");
+    refusing.mock.restore();
+    await until(() => store.cold?.report().trouble === undefined, 20_000, "a probe succeeds");
+    assert.ok(await store.suspects.recheck(blob.digest));
+  });
+});
+
+test("versions that cannot be erased are reported, and block no deletion", async () => {
+  const erased: string[] = [];
+  let isAllowed = false;
+  const bucket = Object.assign(new PlainBucket(), {
+    versions: {
+      areKept: async () => true,
+      hasOld: async () => false,
+      removeOld: async (name: string) => {
+        if (!isAllowed) throw new BucketError("memory", "HTTP 403 AccessDenied");
+        erased.push(name);
+      },
+    },
+  });
+  await withStore(bucket, async (store, directory) => {
+    const digests = [await evicted(store, directory), await evicted(store, directory)].map(
+      ({ digest }) => digest,
+    );
+    await store.remove(digests);
+    const isReported = () => /cannot erase old versions/.test(store.cold?.report().trouble ?? "");
+    await until(() => isReported() && bucket.content.length === 0, 20_000, "both are deleted");
+    isAllowed = true;
+    await keep(store);
+    await until(() => !isReported(), 20_000, "the versions are erased");
+    assert.deepEqual(erased.sort(), digests.map(large).sort());
   });
 });

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { smallDisk } from "../../support/storage/small-disk.ts";
@@ -111,4 +111,31 @@ test("a store that small blobs have filled takes change lists, and recovers by a
   assert.ok((await store.compact()) > 6 * mib);
   assert.equal(store.space.problem, undefined);
   await store.putSmall([blobOf(100_000)]);
+});
+
+test("the parts of a file that fits once can be written at the same time", async (t) => {
+  const { store } = await open(t);
+  const blob = blobOf(10 * mib);
+  const put = (offset: number) =>
+    store.putPart({ ...blob, offset }, [blob.bytes.subarray(offset, offset + mib)]);
+  await Promise.all(Array.from({ length: 10 }, (_, i) => put(i * mib)));
+  assert.equal(await store.putLarge({ ...blob, offset: blob.size }, Readable.from([])), true);
+});
+
+test("a client's second upload of a blob continues in a copy, and both succeed", {
+  timeout: 8000,
+}, async (t) => {
+  const { store } = await open(t);
+  const blob = { ...blobOf(3 * mib), by: "client", mayFork: true };
+  async function* slowly(): AsyncGenerator<Buffer> {
+    let at = 2 * mib;
+    yield blob.bytes.subarray(0, at);
+    for (; !store.has(blob.digest); await sleep(20)) yield blob.bytes.subarray(at, ++at);
+    yield blob.bytes.subarray(at);
+  }
+  const first = store.putLarge(blob, slowly());
+  while ((await store.partialSize(blob.digest, blob.by)) < mib) await sleep(5);
+  const second = store.putLarge({ ...blob, offset: mib }, inPieces(blob.bytes.subarray(mib)));
+  assert.deepEqual(await Promise.all([first, second]), [true, true]);
+  assert.equal(await store.partialSize(blob.digest, "clientfork0"), 0);
 });

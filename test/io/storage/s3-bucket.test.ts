@@ -82,7 +82,7 @@ test("requests are signed as Amazon demands, also with temporary keys", async ()
       const [, start = 0, end = ""] = /(\d+)-(\d+)/.exec(headers.range ?? "") ?? [];
       const bytes = objects.get(path) ?? Buffer.alloc(0);
       const part = end === "" ? bytes : bytes.subarray(Number(start), Number(end) + 1);
-      response.writeHead(200, { "content-length": String(part.length) });
+      response.writeHead(end === "" ? 200 : 206, { "content-length": String(part.length) });
       response.end(method === "HEAD" ? undefined : part);
     }
   });
@@ -97,7 +97,7 @@ test("requests are signed as Amazon demands, also with temporary keys", async ()
       await writeFile(path, Buffer.alloc(bytes, 7));
       await bucket.put(`n${bytes}`, { path, bytes });
     }
-    assert.deepEqual(await bucket.get("n5", 1, 3), new Uint8Array([7, 7]));
+    assert.deepEqual(await bucket.get("n5", 1, 3), Buffer.of(7, 7));
     const listed: string[] = [];
     for await (const { name } of bucket.list()) listed.push(name);
     assert.deepEqual(listed.sort(), ["n5", `n${9 * 1024 * 1024}`]);
@@ -156,7 +156,7 @@ describe("a bucket whose answers hide an error", () => {
       else if (reads++ === 0) response.writeHead(404).end(errorOf("NoSuchKey"));
       else response.writeHead(206).end("x");
     };
-    assert.deepEqual(await bucket.get("file", 0, 1), Uint8Array.of(120));
+    assert.deepEqual(await bucket.get("file", 0, 1), Buffer.of(120));
   });
 
   test("objects are listed by the prefix that their URLs have", async () => {

@@ -271,7 +271,11 @@ test("a peer that keeps reconnecting is limited in rate, and not locked out", as
 });
 
 test("a banned peer is not dialled before the ban ends", async () => {
-  const peer = createServer((socket) => void socket.destroy());
+  let dials = 0;
+  const peer = createServer((socket) => {
+    dials++;
+    socket.destroy();
+  });
   await new Promise<void>((done) => peer.listen(0, "127.0.0.1", done));
   const { port } = peer.address() as AddressInfo;
   const silent = (): void => undefined;
@@ -285,10 +289,11 @@ test("a banned peer is not dialled before the ban ends", async () => {
   });
   links.ban(Author(1), 60_000, "a test");
   const timers = mock.method(globalThis, "setTimeout");
-  while (timers.mock.callCount() === 0) await new Promise((done) => setImmediate(done));
-  const [, waitMs = 0] = timers.mock.calls[0]?.arguments ?? [];
+  const waitsForBan = (): boolean =>
+    timers.mock.calls.some(({ arguments: [, ms = 0] }) => ms > 50_000);
+  while (!waitsForBan() && dials < 3) await new Promise((done) => setImmediate(done));
   timers.mock.restore();
   await links.close();
   peer.close();
-  assert.ok(waitMs > 50_000, `it dials again after ${waitMs} ms`);
+  assert.ok(dials <= 1, `it dialled ${dials} times`);
 });

@@ -58,5 +58,5 @@ export const epochSeeds = {
 } satisfies Record<string, Seed>;
 
 export const registerSeeds = {
-  registers: async () => (await runRegisters(2)).violation,
+  registers: async () => (await runRegisters(3)).violation,
 } satisfies Record<string, Seed>;

@@ -4,9 +4,9 @@ import type { AddressInfo } from "node:net";
 /**
  * What a bucket does instead of answering. `gone`: it is not mounted. `login`: a proxy asks for a password, with 200.
  * `unjoined`: it answers the end of an upload in parts with 200, and an error in the body. `forgetful`: it
- * loses a large file once its upload has been checked.
+ * loses a large file once its upload has been checked. `damaging`: it changes a byte in the middle of a large file instead.
  */
-export type BucketFault = "gone" | "login" | "unjoined" | "forgetful";
+export type BucketFault = "gone" | "login" | "unjoined" | "forgetful" | "damaging";
 
 interface Asked {
   readonly key: string;
@@ -81,8 +81,11 @@ export class MemoryBucket {
   }
 
   #readBack(key: string): void {
-    if (this.#unread.delete(key) && key.includes("/large/") && this.fault === "forgetful")
-      this.objects.delete(key);
+    const object = this.objects.get(key);
+    if (!this.#unread.delete(key) || !key.includes("/large/") || object === undefined) return;
+    const middle = object.length >> 1;
+    if (this.fault === "forgetful") this.objects.delete(key);
+    if (this.fault === "damaging") object.writeUInt8(object.readUInt8(middle) ^ 1, middle);
   }
 
   /** Begins, continues or ends an upload in parts. Returns the text of the answer. */

@@ -35,7 +35,7 @@ async function refuseForgedDrafts(
   );
   const rekeyed = { ...refounding, configuration: { ...refounding.configuration, members } };
   for (const [forged, reason] of [
-    [rekeyed, /keys of the writer w0/],
+    [rekeyed, /differs from the one that your arguments make: in the writers, their order or keys/],
     [alone, /differs from the one that your arguments make/],
     [future, /in the future/],
   ] as const) {
@@ -43,6 +43,9 @@ async function refuseForgedDrafts(
     const ran = await net.run("epoch", "refound", "--sign", file, "--sign-with", files[1] ?? "");
     assert.match(ran.stderr, reason);
   }
+  await writeFile(file, signRefounding(refounding, signers.slice(0, 1)));
+  const unasked = await net.run("epoch", "refound", "--sign", file, "--sign-with", files[1] ?? "");
+  assert.match(unasked.stderr, /writer w0 at .*trust the document's author.*Sign it.*not signed/s);
   await writeFile(file, signRefounding(future, signers));
   const ran = await net.run("epoch", "refound", "--sign", file, "--sign-with", files[1] ?? "");
   assert.match(ran.stderr, /in the future.*REFUSED/s);

@@ -28,6 +28,7 @@ const slow = [
   "export",
   "packages",
   "bytes",
+  "bucket",
   "download-link",
   "cache",
   "trees",

@@ -1,4 +1,5 @@
 // Tier: long
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -16,6 +17,7 @@ import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
 import { statusPageRoute } from "../../../src/app/shared/api/index.ts";
+import { protocolVersions } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { hintsIn } from "../../support/hints.ts";
 import { FaultyNet } from "../../support/hosts/faulty-net.ts";
@@ -470,9 +472,9 @@ async function serveAt(
 }
 
 for (const [title, rows, protocol, writers] of [
-  ["firewalls", firewalls, 5, 4],
+  ["firewalls", firewalls, protocolVersions.newest, 4],
   ["hosts", faults, 4, 4],
-  ["a sole writer", soleWriter, 5, 1],
+  ["a sole writer", soleWriter, protocolVersions.newest, 1],
 ] as const)
   describe(`check names the cause and its cure: ${title}`, () => {
     before(async () => {

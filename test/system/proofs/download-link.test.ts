@@ -214,8 +214,12 @@ describe("the page of docs/guides/download-link.md in Chromium", () => {
     }
     const [, number = ""] = /notice (\d+)/.exec((await tab.textContent("output")) ?? "") ?? [];
     await tab.route(`${host}/_takedowns/*`, (route) => route.fulfill({ json: { notices: [] } }));
+    await visit([host], small);
     await refuses(/hides a takedown/);
+    await visit([host, (await mirror({}, "newer")).url], small);
+    await refuses(/taken down by notice/);
     await tab.unrouteAll();
+    await visit([behind.url, host], small);
     await net.must("takedown", "lift", number, "--reason", "a mistake");
     await saves("small.iso");
   });

@@ -278,3 +278,28 @@ for (const consensus of ["dag", "pbft"] as const)
       await story.isAllAt(victim);
     });
   });
+
+test("hosts execute a log of more batches than a restart keeps in memory, without a peer", async () => {
+  const net = await startTuned({ writers: 1, readers: 1, logLevel: "info" }, () => "");
+  try {
+    const [writer, reader] = [net.host("w0"), net.host("r0")];
+    const story = new Story(net);
+    for (let i = 0; i < 600; i++) await appendVia(writer, `message ${i}`);
+    await publishFiles(net, "demo", { "a.txt": "last" });
+    const { commit } = await writer.status();
+    assert.ok(commit > 600);
+    const isDone = (host: HostProcess) => async () => (await host.status()).commit >= commit;
+    await until(isDone(reader), 30_000, "the reader has all batches");
+    await writer.end();
+    await reader.end();
+    await story.lose([reader]);
+    await until(isDone(reader), 30_000, "the reader executes its log");
+    await story.lose([writer]);
+    await signs(writer);
+    await until(isDone(writer), 30_000, "the writer executes its log");
+    await publishFiles(net, "demo", { "b.txt": "next" });
+    assert.equal(await textAt(writer, "/demo/a.txt"), "last");
+  } finally {
+    await net.stop();
+  }
+});

@@ -1,6 +1,7 @@
-// Tier: long
+// Tier: ci
+
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { appendFile, mkdir, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -11,8 +12,10 @@ import {
   openS3Bucket,
   openStateStore,
 } from "../../../src/io/storage/index.ts";
+import { elementsOf, textOf } from "../../../src/io/storage/s3-responses.ts";
 import { smalti, startNet, until } from "../../support/hosts/net.ts";
 import { blobRules, bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 import { type S3Server, startS3 } from "../../support/storage/s3-server.ts";
 
 describe("a blob store with an S3 bucket", () => {
@@ -23,18 +26,11 @@ describe("a blob store with an S3 bucket", () => {
   before(async () => {
     work = await mkdtemp(join(tmpdir(), "smalti-s3-"));
     server = await startS3(join(work, "server"));
-    const { endpoint, accessKey, secretKey } = server;
-    const region = "us-east-1";
-    const { S3mini } = await import("s3mini");
-    await new S3mini({
-      endpoint: `${endpoint}/content`,
-      region,
-      accessKeyId: accessKey,
-      secretAccessKey: secretKey,
-    }).createBucket();
+    await server.createBucket("content");
+    await server.createBucket("versioned", { isVersioned: true });
   });
   after(async () => {
-    await server.stop();
+    await server.kill();
     await rm(work, { recursive: true, force: true });
   });
 
@@ -50,10 +46,10 @@ describe("a blob store with an S3 bucket", () => {
 
   const open = async (
     directory = join(work, `host${count++}`),
-    { cacheBytes = 0, hasBucket = true } = {},
+    { cacheBytes = 0, hasBucket = true, name = "content" } = {},
   ): Promise<Opened> => {
     const { endpoint, accessKey, secretKey } = server;
-    const place = { endpoint, bucket: "content", region: "us-east-1" };
+    const place = { endpoint, bucket: name, region: "us-east-1" };
     const prefix = `${directory.slice(directory.lastIndexOf("/") + 1)}/`;
     const bucket = openS3Bucket({ ...place, prefix, keys: async () => ({ accessKey, secretKey }) });
     const index = await openStateStore(join(directory, "state"));
@@ -95,7 +91,9 @@ describe("a blob store with an S3 bucket", () => {
     });
 
   const blobs = Array.from({ length: 30 }, (_, i) => bytesOf(i, 20_000));
-  const large = Array.from({ length: 4 }, (_, i) => bytesOf(i + 50, 3_000_000));
+  const large = Array.from({ length: 4 }, (_, i) =>
+    bytesOf(i + 50, i === 3 ? 17_000_000 : 3_000_000),
+  );
   const fill = async ({ store }: Opened): Promise<void> => {
     for (const bytes of blobs) await store.putSmall([{ digest: digestOf(bytes), bytes }]);
     for (const bytes of large)
@@ -160,6 +158,31 @@ describe("a blob store with an S3 bucket", () => {
     await until(async () => (await again.used()) < 450_000, 10_000, "the disk is free again");
     await isAllThere(again);
     await again.close();
+  });
+
+  test("an erasure leaves no version of its content in a versioned bucket", async () => {
+    const host = await open(undefined, { name: "versioned" });
+    await fill(host);
+    await host.settle();
+    const copiesOf = async (bytes: Uint8Array): Promise<number> => {
+      const listing = await (await server.request("versioned?versions=")).text();
+      let copies = 0;
+      for (const entry of elementsOf(listing, "Version")) {
+        const path = `versioned/${textOf(entry, "Key")}?versionId=${textOf(entry, "VersionId")}`;
+        const content = Buffer.from(await (await server.request(path)).arrayBuffer());
+        if (content.includes(Buffer.from(bytes))) copies++;
+      }
+      return copies;
+    };
+    const erased = [blobs[0], large[0]].map((bytes) => bytes ?? assert.fail());
+    assert.deepEqual(await Promise.all(erased.map(copiesOf)), [1, 1]);
+    for (const bytes of erased) host.store.erasure.hide(digestOf(bytes));
+    await host.store.erasure.erase(erased.map(digestOf));
+    await host.settle();
+    assert.equal(host.store.cold?.report().trouble, undefined);
+    assert.deepEqual(await Promise.all(erased.map(copiesOf)), [0, 0]);
+    assert.equal(await copiesOf(blobs[1] ?? assert.fail()), 1);
+    await host.close();
   });
 
   test("after a move back to the disk, the store opens without a bucket", async () => {
@@ -229,6 +252,41 @@ describe("a blob store with an S3 bucket", () => {
       await isServed();
     } finally {
       for (const name of Object.keys(settings)) delete process.env[name];
+      await net.stop();
+    }
+  });
+
+  test("a host whose credentials are revoked says so, and serves content from its peers", async () => {
+    const net = await startNet({ writers: 1, readers: 1 });
+    try {
+      const reader = net.host("r0");
+      const config = join(reader.host.home, "config");
+      const setSecret = (secretAccessKey: string) =>
+        writeFile(
+          join(config, "keys", "s3.json"),
+          JSON.stringify({ accessKeyId: server.accessKey, secretAccessKey }),
+          { mode: 0o600 },
+        );
+      await reader.end();
+      await setSecret(server.secretKey);
+      const s3 = `{ endpoint = "${server.endpoint}", bucket = "content" }`;
+      await appendFile(join(config, "config.toml"), `\n[blobs]\ns3 = ${s3}\ncache = "0"\n`);
+      await reader.start();
+      const bytes = bytesOf(99, 1_000_000);
+      await mkdir(join(net.directory, "work"));
+      await writeFile(join(net.directory, "work", "file"), bytes);
+      await net.must("publish", join(net.directory, "work"), "data");
+      const path = largePath(join(reader.host.home, "data"), digestOf(bytes));
+      const isEvicted = async () => (await stat(path).catch(() => undefined))?.blocks === 0;
+      await until(isEvicted, 60_000, "the file is evicted");
+      await setSecret("revoked");
+      assert.equal((await fetch(`${reader.http}/data/file`)).status, 503);
+      const { stdout } = await smalti(["check"], { home: reader.host.home });
+      assert.match(stdout, /bucket-failing/);
+      const isServed = async (): Promise<boolean> =>
+        Buffer.from(await (await fetch(`${reader.http}/data/file`)).arrayBuffer()).equals(bytes);
+      await until(isServed, 60_000, "the file has come from the writer");
+    } finally {
       await net.stop();
     }
   });

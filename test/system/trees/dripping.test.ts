@@ -21,7 +21,7 @@ test("an update that its writer keeps from the others is published, also as the 
   assert.equal(code, 0, stderr);
   assert.match(
     stderr,
-    new RegExp(`${net.host("w0").http} has the update, but the receipt is late`),
+    new RegExp(`${net.host("w0").http} is slow; sending the update to another writer`),
   );
   assert.match(stdout, /sent to several writers/);
   assert.equal(await net.must("cat", "guest/file"), content);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { appendFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { sha256 } from "../../../src/core/crypto/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { largeNames, largePath } from "../../support/storage/large-files.ts";
 import { anyWriter, isCalm } from "../model.ts";
@@ -25,9 +26,10 @@ export async function compareBucket(world: World): Promise<void> {
   for (const { name, home } of inBucket(world)) {
     const directory = join(home, "data");
     for (const file of (await largeNames(directory)).filter((one) => /^[0-9a-f]{64}$/.test(one))) {
-      const { blocks, size } = await stat(largePath(directory, file));
+      const { blocks } = await stat(largePath(directory, file));
       const kept = bucket.objects.get(`${world.model.inBucket.get(name)}/large/${file}`);
-      if (blocks === 0) assert.equal(kept?.length, size, `the bucket has what ${name} has freed`);
+      if (blocks === 0)
+        assert.equal(kept && sha256(kept), file, `the bucket has what ${name} has freed`);
     }
   }
 }
@@ -86,11 +88,11 @@ export const buckets = {
   "the bucket drops what it acknowledges": {
     weight: 3,
     when: (model) => model.stopped.size === 0 && model.inBucket.size > 0,
-    run: async (world) => {
+    run: async (world, random) => {
       const { pool, bucket } = world;
       const tree = pool.tree("bucket");
-      world.typed.push("# the bucket loses uploads");
-      bucket.fault = "forgetful";
+      bucket.fault = random.below(2) === 0 ? "forgetful" : "damaging";
+      world.typed.push(`# the bucket loses uploads (${bucket.fault})`);
       await publishCold(world, tree, pool.text(tree, "large"));
       bucket.fault = undefined;
       // Before any read, which would repair the file.

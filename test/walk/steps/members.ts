@@ -1,20 +1,16 @@
 import assert from "node:assert/strict";
-import { rm } from "node:fs/promises";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import { limits, type Prng, protocolVersions } from "../../../src/core/base/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { until } from "../../support/until.ts";
-import { anyWriter, isCalm, type Model, mayLie } from "../model.ts";
+import { anyWriter, isCalm, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { addFiles } from "../publishing.ts";
-import { assertEpochsClosed } from "../settled.ts";
 import { statusOf, type World } from "../world.ts";
 import { copyKeysOf } from "./former-writer.ts";
 
 /** Waits until all honest writers that are up have reached the epoch of the model. */
-async function inEpoch({ model, honest }: World): Promise<void> {
+export async function inEpoch({ model, honest }: World): Promise<void> {
   const isThere = async (url: string): Promise<boolean> => {
     const status = await statusOf(url);
     // One that dies meanwhile need not get there.
@@ -49,81 +45,9 @@ export async function endEpoch(world: World): Promise<void> {
 }
 
 /** Writers and their signing keys, as a client finds them. */
-async function keysOf(world: World): Promise<ReadonlyMap<string, string>> {
+export async function keysOf(world: World): Promise<ReadonlyMap<string, string>> {
   const { writers } = await world.newestNetwork();
   return new Map(writers.map(({ name, blockKey }) => [name, blockKey]));
-}
-
-/** Waits until all hosts have ordered the same, so that none of them is needed for it. */
-async function agreed({ servers }: World): Promise<void> {
-  const areEqual = async (): Promise<boolean> => {
-    const all = await Promise.all(servers.map(statusOf));
-    return new Set(all.map((one) => `${one?.height} ${one?.messages}`)).size === 1;
-  };
-  await until(areEqual, 20_000, "all hosts have the same");
-}
-
-const mayRefound = (model: Model): boolean =>
-  mayLie(model) && isCalm({ ...model, liars: new Set() }) && model.planned === undefined;
-
-/** Two writers are gone, with their disks. The others and two new machines continue, perhaps after two that never start. */
-async function refound(world: World, random: Prng, failsFirst = false): Promise<void> {
-  const { model } = world;
-  // An embargo survives only if both remaining writers have a share.
-  if (model.mayLackShares === true && model.embargoes.size > 0) {
-    await endEpoch(world);
-    await assertEpochsClosed(world);
-  }
-  model.mayLackShares = false;
-  // Messages of the last second before the loss may be lost, updates are not.
-  const tree = world.pool.tree("publish");
-  await addFiles(world, { tree, files: new Map([["f", world.pool.text(tree)]]) });
-  await agreed(world);
-  const liar = model.writers.findIndex((name) => model.liars.has(name));
-  const first = liar >= 0 ? liar : random.below(4);
-  const second = (first + 1 + random.below(3)) % 4;
-  const lost = model.writers.filter((_, i) => i === first || i === second);
-  const kept = model.writers.filter((name) => !lost.includes(name));
-  for (const name of lost) {
-    world.typed.push(`kill ${name}; rm -r ${name}`);
-    await world.host(name).kill();
-    await rm(world.host(name).home, { recursive: true, force: true });
-  }
-  const refoundWith = async (names: readonly string[], areStarted: boolean): Promise<void> => {
-    const requests: string[] = [];
-    for (const name of names) {
-      requests.push(await world.joiner(name));
-      if (!areStarted) continue;
-      world.typed.push(`smalti start --home ./${name}`);
-      await world.host(name).start();
-    }
-    const out = ["--out", join(world.directory, `${random.next()}.refounding`)];
-    const by = [...world.signing(), "--keep", ...kept, ...out];
-    await world.run(
-      ["epoch", "refound", ...requests, ...by],
-      ["--genesis", world.net.genesisFile, "--from", ...world.servers],
-    );
-    model.epoch++;
-  };
-  const drawNames = (): readonly string[] => [0, 1].map(() => `n${random.next()}`);
-  if (failsFirst) await refoundWith(drawNames(), false);
-  const anew = drawNames();
-  await refoundWith(anew, true);
-  model.writers = [...kept, ...anew];
-  model.holdsKey = false;
-  // What only the lost ones had is gone.
-  for (const name of model.registers.keys()) model.unsure.add(name);
-  await inEpoch(world);
-  if (random.below(2) === 0) await endEpoch(world);
-  const canWrite = (): Promise<boolean> =>
-    world.type("ref", "set", "refounded", "yes", "--key", world.net.publisherKey).then(
-      () => true,
-      () => false,
-    );
-  // New writers wait for registers of the lost ones as long as some arrive, and 30 s longer.
-  await until(canWrite, 120_000, "registers can be written again");
-  // The last of them may need as long.
-  await sleep(35_000);
 }
 
 /** Has a new host become a writer with the next epoch, by this change. Returns its name once it is ready. */
@@ -292,16 +216,4 @@ export const members = {
     },
   },
   "end the epoch": { weight: 6, run: endEpoch },
-  "lose two writers, and refound the network": {
-    weight: 2,
-    isSteady: true,
-    when: mayRefound,
-    run: refound,
-  },
-  "lose two writers, and refound at the second attempt": {
-    weight: 1,
-    isSteady: true,
-    when: mayRefound,
-    run: (world, random) => refound(world, random, true),
-  },
 } as const satisfies Record<string, Operation>;

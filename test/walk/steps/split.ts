@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
 import { isCalm, mayLie } from "../model.ts";
@@ -16,21 +17,28 @@ const splitMs = 120_000;
 export const operate = (world: World, host: string, ...args: readonly string[]): Promise<string> =>
   world.run([...args, "--home", world.host(host).home]);
 
+/** Waits until a writer may propose a split. Returns the plan. */
+export async function propose(world: World, name: string): Promise<string> {
+  // Somebody waits for the order, and in vain.
+  const append = ["log", "append", "waits", "--home", world.host(name).home];
+  await world.run(append, [], { killAfterMs: 1000 }).catch(() => undefined);
+  let plan = "";
+  const isProposed = async (): Promise<boolean> => {
+    const said = await operate(world, name, "split", "propose", "-o", "json").catch(() => "");
+    if (said !== "") ({ plan } = JSON.parse(said) as { plan: string });
+    return said !== "";
+  };
+  await until(isProposed, splitMs, `${name} may propose a split`);
+  return plan;
+}
+
 /**
  * Two writers agree to go on without the others, which are down or already a group of their own. The second may have
  * newer updates. Then it must propose.
  */
 export async function found(world: World, members: readonly string[]): Promise<void> {
   const [first = "", second = ""] = members;
-  // Somebody waits for the order, and in vain.
-  const waits = operate(world, first, "log", "append", "waits").catch(() => undefined);
-  let plan = "";
-  const isProposed = async (): Promise<boolean> => {
-    const said = await operate(world, first, "split", "propose", "-o", "json").catch(() => "");
-    if (said !== "") ({ plan } = JSON.parse(said) as { plan: string });
-    return said !== "";
-  };
-  await until(isProposed, splitMs, `${first} may propose a split`);
+  const plan = await propose(world, first);
   let why = "";
   const hasJoined = (): Promise<boolean> =>
     operate(world, second, "split", "join", plan).then(
@@ -48,7 +56,6 @@ export async function found(world: World, members: readonly string[]): Promise<v
     return one !== undefined && one.group !== group && one.group === other?.group;
   };
   await until(areApart, 20_000, `${first} and ${second} are a group`);
-  await waits;
 }
 
 /** Compares what a group has with the model, by commands with the home of a member. */
@@ -82,7 +89,47 @@ async function split(world: World, random: Prng): Promise<void> {
     const creation = operate(world, here, "key", "create", "joint", ...world.signing());
     await assert.rejects(creation, /publisher revoke/);
   }
+  await refoundGroup(world, random, a);
   world.model.isOver = true;
+}
+
+/** A group of two loses a member, and continues with a new one. */
+async function refoundGroup(world: World, random: Prng, members: readonly string[]): Promise<void> {
+  const [kept = "", lost = ""] = members;
+  // In a group's first epoch, no host can rewind to an earlier checkpoint. A publication ends with a new one.
+  const last = await world.tree(new Map([["f", "last"]]));
+  await operate(world, kept, "publish", last, "half0", "--key", world.net.publisherKey);
+  await stop(world, lost);
+  const before = (await statusOf(world.host(kept).url))?.epoch;
+  const { home, url } = world.host(kept);
+  const name = `n${random.next()}`;
+  const request = await world.joiner(name, {
+    genesis: join(home, "config", "genesis.json"),
+    source: url,
+  });
+  await world.host(name).start();
+  const out = ["--out", join(world.directory, `${name}.refounding`)];
+  await operate(
+    world,
+    kept,
+    "epoch",
+    "refound",
+    request,
+    "--keep",
+    kept,
+    ...out,
+    ...world.signing(),
+  );
+  const epochOf = async (host: string): Promise<unknown> =>
+    (await statusOf(world.host(host).url))?.epoch;
+  const hasResumed = async (): Promise<boolean> => {
+    const epoch = await epochOf(kept);
+    return epoch !== undefined && epoch !== before && epoch === (await epochOf(name));
+  };
+  await until(hasResumed, splitMs, `${kept} and ${name} are a committee`);
+  const tree = await world.tree(new Map([["f", name]]));
+  await operate(world, kept, "publish", tree, "half0", "--key", world.net.publisherKey);
+  await compare(world, name);
 }
 
 /** What operators do when two halves of the writers no longer reach each other. */

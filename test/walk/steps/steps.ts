@@ -24,6 +24,7 @@ import { messages } from "./messages.ts";
 import { packages } from "./packages.ts";
 import { plainCopies } from "./plain-copies.ts";
 import { proxies } from "./proxies.ts";
+import { refoundings } from "./refoundings.ts";
 import { registers } from "./registers.ts";
 import { retention } from "./retention.ts";
 import { sendfile } from "./sendfile.ts";
@@ -85,7 +86,7 @@ export const families = {
   },
   storage: { ...buckets, ...plainCopies },
   applications: { ...messages, ...registers },
-  committee: { ...members, ...handOvers, ...formerWriters, ...splits },
+  committee: { ...members, ...refoundings, ...handOvers, ...formerWriters, ...splits },
   catchingUp,
   accidents: { ...accidents, ...disks },
   lies: { ...lyingPublishers, ...everyEntrance },

@@ -4,7 +4,7 @@ import { sha256 } from "../../../core/crypto/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { getBytes, ServerError } from "../../shared/http/index.ts";
-import type { MirrorClient } from "../verify/index.ts";
+import { type MirrorClient, requestEach } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { sampleFiles } from "./sample-files.ts";
 
@@ -49,20 +49,20 @@ export async function sampleAvailability(
     parts.set(path, part);
     bytes += part.length;
   }
-  const results = await Promise.all(
-    servers.map(async (server) => {
-      const outcomes = new Map<string, Outcome | undefined>();
-      let failures = 0;
-      for (const [path, part] of parts) {
-        outcomes.set(
-          path,
-          await requestPart(`${server}/@${head.height}/${encodePath(path)}`, part),
-        );
-        if (outcomes.get(path) === undefined && ++failures === failuresMax) break;
-      }
-      return [server, outcomes] as const;
-    }),
-  );
+  const results = servers.map((server) => [server, new Map<string, Outcome>()] as const);
+  const outcomesOf = new Map(results);
+  await requestEach(servers, async (server, signal) => {
+    let failures = 0;
+    for (const [path, part] of parts) {
+      const outcome = await requestPart(
+        `${server}/@${head.height}/${encodePath(path)}`,
+        part,
+        signal,
+      );
+      if (outcome !== undefined) outcomesOf.get(server)?.set(path, outcome);
+      else if (++failures === failuresMax) break;
+    }
+  });
   const serversWhere = (path: string, expected: Outcome): readonly string[] =>
     results.flatMap(([server, outcomes]) => (outcomes.get(path) === expected ? [server] : []));
   return [...parts.keys()].map((path) => ({
@@ -99,12 +99,16 @@ async function verifiablePart(client: MirrorClient, file: File): Promise<Part> {
   return { offset, length, digest: toHex(list.subarray(32 * index, 32 * index + 32)) };
 }
 
-function requestPart(url: string, { offset, length, digest }: Part): Promise<Outcome | undefined> {
+function requestPart(
+  url: string,
+  { offset, length, digest }: Part,
+  signal: AbortSignal,
+): Promise<Outcome | undefined> {
   const headers: Record<string, string> =
     length === 0 ? {} : { range: `bytes=${offset}-${offset + length - 1}` };
   // This allows for 16 kB/s.
   const deadlineMs = 2 * timeoutMs + length / 16;
-  return getBytes(url, length + 1, { headers, timeoutMs, deadlineMs }).then(
+  return getBytes(url, length + 1, { headers, timeoutMs, deadlineMs, signal }).then(
     (bytes) =>
       bytes.length === length && (digest === undefined || sha256(bytes) === digest)
         ? "has"

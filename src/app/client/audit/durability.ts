@@ -2,7 +2,7 @@ import { CodedError, type Digest, type PublicKey } from "../../../core/base/inde
 import { type AuditedMirror, auditedMirrors, readReport } from "../../../core/durability/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { auditReportEndpoint, call } from "../../shared/api/index.ts";
-import { fanOut, OrderedSelector } from "../../shared/http/index.ts";
+import { requestAny } from "../verify/index.ts";
 
 /** Milliseconds to wait for a server's report. */
 const timeoutMs = 5000;
@@ -23,23 +23,18 @@ export async function fetchDurabilityReport(
 ): Promise<DurabilityReport> {
   const { group, writers } = network;
   const fetchReport = async (key: PublicKey, writerUrl: string) => {
-    const { responses } = await fanOut({
-      selector: new OrderedSelector([
-        ...(servers.includes(writerUrl) ? [writerUrl] : []),
-        ...servers,
-      ]),
-      request: async (server, { signal }) => {
-        const options = { timeoutMs, signal };
-        const wire = await call(server, auditReportEndpoint, { writer: key }, options);
-        const report = readReport(wire, { group, verifier });
-        if (report.ok && report.value.by === key) return report.value;
-        throw new CodedError("WRONG_ANSWER", "the response is not a valid report of that writer");
-      },
+    const order = [...(servers.includes(writerUrl) ? [writerUrl] : []), ...servers];
+    const { response } = await requestAny(order, async (server, signal) => {
+      const options = { timeoutMs, signal };
+      const wire = await call(server, auditReportEndpoint, { writer: key }, options);
+      const report = readReport(wire, { group, verifier });
+      if (report.ok && report.value.by === key) return report.value;
+      throw new CodedError("WRONG_ANSWER", "the response is not a valid report of that writer");
     });
-    return [...responses.values()];
+    return [response];
   };
   const requests = writers.map(({ nodeKey, http }) =>
-    fetchReport(nodeKey, http.replace(/\/+$/, "")),
+    fetchReport(nodeKey, http.replace(/\/+$/, "")).catch(() => []),
   );
   const reports = (await Promise.all(requests)).flat();
   return {

@@ -15,6 +15,8 @@ import { tailMessages } from "./broadcast-client.ts";
 
 /** Timeout for a silent writer, milliseconds. */
 const writerTimeoutMs = 10_000;
+/** The response is short, so it must not trickle. */
+const responseRate = { bytesPerMs: 1, lagMs: 3000 };
 /** Milliseconds that other writers have to confirm an acknowledged batch, and between two requests to each. */
 const confirmTimeoutMs = 1000;
 const confirmPollMs = 50;
@@ -57,7 +59,12 @@ export async function appendOnce(
   writer: string,
   { writers, signal }: { readonly writers: readonly string[]; readonly signal?: AbortSignal },
 ): Promise<{ readonly position: BatchPosition | "used"; readonly mayChain: boolean }> {
-  const options = { body: batch.wire, timeoutMs: writerTimeoutMs, ...(signal && { signal }) };
+  const options = {
+    body: batch.wire,
+    timeoutMs: writerTimeoutMs,
+    minimumRate: responseRate,
+    ...(signal && { signal }),
+  };
   const needed = byzantineMax(writers) + 1;
   const params = batch.isChained ? { waitS: predecessorWaitS } : {};
   const submitted = call(writer, appendOnceEndpoint, params, options);

@@ -11,7 +11,7 @@ import {
 import { segmentOf } from "../../../core/consensus/index.ts";
 import { type Signer, sha256, sha256Bytes } from "../../../core/crypto/index.ts";
 import { messageKinds, numbersPerMs, signAppend } from "../../../core/mirror/index.ts";
-import { PeerBackoff, ServerError } from "../../shared/http/index.ts";
+import { failOver, PeerBackoff, ServerError, TrialSchedule } from "../../shared/http/index.ts";
 import { sortByResponsiveness } from "../verify/index.ts";
 import { appendOnce, type BatchPosition, byzantineMax, type SignedBatch } from "./append-once.ts";
 import { checkMessages } from "./broadcast-client.ts";
@@ -31,6 +31,8 @@ const batchTimeoutMs = 120_000;
  * time once for each batch in flight; after a change of writers, TCP starts slowly again.
  */
 const slowWriterMs = { alone: 500, pipelined: 1000, concurrent: 3000 };
+/** A batch that has no position after this many milliseconds goes to another writer too. */
+const stallMs = 5000;
 /** How long concurrent batches avoid a writer that failed or was slow, milliseconds. */
 const failedWriterMs = { firstMs: 30_000, longestMs: 300_000 };
 
@@ -65,6 +67,9 @@ export class Appender {
   readonly #failedWriters = new PeerBackoff(failedWriterMs);
   #sequence: number;
   #writerIndex = 0;
+  /** The attempts in progress. */
+  #attempts = 0;
+  readonly #trials = new TrialSchedule();
   #sortedWriters: Promise<readonly string[]> | undefined;
   /** Resolves when all earlier calls have ended. */
   #queueTail: Promise<unknown> = Promise.resolve();
@@ -256,9 +261,24 @@ export class Appender {
     const writers = await this.#writers();
     const writer = this.#nextWriter(writers, tried);
     const startedMs = performance.now();
-    const outcome = await appendOnce(batch, writer, { writers, ...(signal && { signal }) }).catch(
-      (error: unknown) => ({ error }),
-    );
+    // Concurrent batches, or the copies of a failed attempt, may only be waiting for one another on a slow link.
+    const isAlone = this.#attempts++ === 0 && this.#window === undefined && tried.length === 0;
+    const outcome = await failOver([writer], {
+      request: (party, attempt) => appendOnce(batch, party, { writers, signal: attempt.signal }),
+      reserves: isAlone ? writers.filter((other) => other !== writer) : [],
+      stallMs,
+      atOnceMax: byzantineMax(writers) + 1,
+      trials: this.#trials,
+      signal,
+    })
+      .then(
+        ({ winner, errors }) =>
+          winner
+            ? { ...winner.response, isOutpaced: winner.party !== writer }
+            : { error: errors.get(writer) },
+        (error: unknown) => ({ error }),
+      )
+      .finally(() => this.#attempts--);
     return { ...outcome, writer, depth, tookMs: performance.now() - startedMs };
   }
 
@@ -268,7 +288,7 @@ export class Appender {
     const isOrdered = this.#window === undefined;
     const orderedMs = depth === 1 ? slowWriterMs.alone : slowWriterMs.pipelined * depth;
     const slowMs = isOrdered ? orderedMs : slowWriterMs.concurrent;
-    const isFailed = "error" in attempt || tookMs > slowMs;
+    const isFailed = "error" in attempt || attempt.isOutpaced === true || tookMs > slowMs;
     this.#pipeline?.record(attempt);
     if (isOrdered) {
       if (isFailed && writer === this.#nextWriter(writers, [])) this.#writerIndex++;

@@ -1,10 +1,16 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Fault, fail, ok, type Result } from "../../../core/base/index.ts";
 import { fields, read } from "../../../core/codec/index.ts";
-import { lineageOf, type Network } from "../../../core/committee/index.ts";
+import { consensusVerifier, lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { AcceptedBatch, BatchPoint, BatchRange } from "../../../core/consensus/index.ts";
 import { call, commitsEndpoint } from "../../shared/api/index.ts";
-import { AdaptiveDeadline, linkedAbort, ServerError } from "../../shared/http/index.ts";
+import {
+  AdaptiveDeadline,
+  fanOut,
+  linkedAbort,
+  OrderedSelector,
+  ServerError,
+} from "../../shared/http/index.ts";
 import { type EpochTrust, NoHonestServerError, type ServerPool } from "../verify/index.ts";
 
 /** Maximum number of concurrent requests, and the milliseconds of silence after which another one starts (hedging). */
@@ -27,6 +33,9 @@ const smallResponseMs = 250;
 
 /** Fault code for a server whose response failed verification. */
 const invalidResponseCode = "VERIFICATION_FAILED";
+
+const lagging = new CodedError("OTHER_EPOCH", "the server does not know the epoch yet");
+const aborted: Result<never> = fail("ABORTED", "the response is no longer needed");
 
 /** A broadcast reader's position: its epoch, and the last batch that it executed. */
 export interface ReaderCursor {
@@ -172,12 +181,13 @@ export class BatchSource {
         call(server, commitsEndpoint, query, { ...limits, signal }),
       );
       this.#adapt(response.length, performance.now() - startedMs);
-      return await this.#verifyResponse(server, response, { network, last });
+      return await this.#verifyResponse(server, response, { network, last }, signal);
     } catch (error) {
-      if (signal.aborted) return fail("ABORTED", "the response is no longer needed");
+      if (signal.aborted) return aborted;
       const isEpochOver = error instanceof ServerError && error.code === "OTHER_EPOCH";
-      if (isEpochOver && (await this.#provesEpochEnd(server, network)))
+      if (isEpochOver && (await this.#provesEpochEnd(server, network, signal)))
         return ok({ kind: "epoch" });
+      if (signal.aborted) return aborted;
       const detail = this.#pool.rememberFailure(server, error);
       return fail(error instanceof ServerError ? error.code : "NO_SERVER", detail);
     }
@@ -199,6 +209,7 @@ export class BatchSource {
     server: string,
     response: Uint8Array,
     cursor: ReaderCursor,
+    signal: AbortSignal,
   ): Promise<Result<BatchPollResult>> {
     const { consensus } = cursor.network;
     const range = read(
@@ -210,7 +221,8 @@ export class BatchSource {
     const batches = range.ok ? this.#verifyRange(range.value, cursor) : range;
     if (batches.ok) return ok({ kind: "batches", batches: batches.value });
     // An honest server that reached the end of the epoch certifies the last batches by that end.
-    if (await this.#provesEpochEnd(server, cursor.network)) return ok({ kind: "epoch" });
+    if (await this.#provesEpochEnd(server, cursor.network, signal)) return ok({ kind: "epoch" });
+    signal.throwIfAborted();
     const { code, detail } = batches.error;
     this.#pool.lie(server, code, detail);
     return fail(invalidResponseCode, detail);
@@ -223,16 +235,16 @@ export class BatchSource {
     const until = epochAfter(this.#trust.network, network)?.parent?.at.commit;
     const { verifier } = this.#trust;
     const verified = network.consensus.verifyRange(range, last, {
-      verifier,
+      verifier: consensusVerifier(network, verifier),
       ...(until === undefined ? {} : { until }),
     });
     return verified.ok ? ok(verified.value.batches.map(({ batch }) => batch)) : verified;
   }
 
   /** Whether the server proves the end of the epoch that this client considered the newest. */
-  async #provesEpochEnd(server: string, network: Network): Promise<boolean> {
+  async #provesEpochEnd(server: string, network: Network, signal: AbortSignal): Promise<boolean> {
     if (epochAfter(this.#trust.network, network) !== undefined) return false;
-    await this.#trust.advance(server).catch(() => false);
+    await this.#trust.advance(server, { signal }).catch(() => false);
     return epochAfter(this.#trust.network, network) !== undefined;
   }
 
@@ -241,13 +253,19 @@ export class BatchSource {
     const endMs = performance.now() + outageMs;
     while (!isKnown()) {
       signal.throwIfAborted();
-      const requests = this.#pool.order.map((server) => this.#trust.advance(server, { signal }));
-      const results = await Promise.allSettled(requests);
+      const { order } = this.#pool;
+      const { errors } = await fanOut({
+        selector: new OrderedSelector(order, { atOnce: order.length }),
+        request: async (server, { signal: unneeded }) => {
+          await this.#trust.advance(server, { signal: unneeded });
+          if (!isKnown()) throw lagging;
+        },
+        cutsStragglers: true,
+        signal,
+      }).finally(() => signal.throwIfAborted());
       if (isKnown()) return;
-      const reasons = results.flatMap((result) =>
-        result.status === "rejected" ? [String(result.reason)] : [],
-      );
-      if (reasons.length === results.length && performance.now() > endMs)
+      const reasons = [...errors.values()].map(String);
+      if (![...errors.values()].includes(lagging) && performance.now() > endMs)
         throw new NoHonestServerError("the next epoch", this.#pool.lies, reasons);
       await sleep(pauseMs, undefined, { signal });
     }

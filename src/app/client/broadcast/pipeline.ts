@@ -23,7 +23,11 @@ export type Attempt = {
   /** How many batches were in flight with it when it was sent, itself included. */
   readonly depth: number;
 } & (
-  | { readonly position: BatchPosition | "used"; readonly mayChain: boolean }
+  | {
+      readonly position: BatchPosition | "used";
+      readonly mayChain: boolean;
+      readonly isOutpaced?: boolean;
+    }
   | { readonly error: unknown }
 );
 

@@ -9,6 +9,7 @@ import {
   keySpaceInfo,
 } from "../../../core/replica/index.ts";
 import { call, snapshotOfferEndpoint, snapshotPieceEndpoint } from "../../shared/api/index.ts";
+import { longResponse, type Progress } from "../../shared/http/index.ts";
 import {
   type EpochTrust,
   invalidResponse,
@@ -76,14 +77,19 @@ function fetchPiece(
   { digest, bytes }: SnapshotRef,
   signal: AbortSignal,
 ): Promise<Uint8Array> {
-  return pool.first("a piece of the certified state", async (server, requestSignal) => {
-    signal.throwIfAborted();
-    const options = { timeoutMs: pool.timeoutMs, signal: requestSignal };
+  const fetch = async (
+    server: string,
+    requestSignal: AbortSignal,
+    progress: Progress,
+  ): Promise<Result<Uint8Array>> => {
+    progress.expect(bytes);
+    const options = { ...longResponse, ...pool.limits, signal: requestSignal, progress };
     const response = await call(server, snapshotPieceEndpoint, { digest, bytes }, options);
     return sha256(response) === digest
       ? ok(response)
       : invalidResponse("a piece of the state does not match its digest");
-  });
+  };
+  return pool.first("a piece of the certified state", fetch, { signal });
 }
 
 /**

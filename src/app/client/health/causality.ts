@@ -1,6 +1,6 @@
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import { read } from "../../../core/codec/index.ts";
-import { lineageOf, type Network } from "../../../core/committee/index.ts";
+import { consensusVerifier, lineageOf, type Network } from "../../../core/committee/index.ts";
 import {
   type CommitHeaders,
   commitHeadersShape,
@@ -40,8 +40,7 @@ export function fetchOutcome(id: string, network: Network): Promise<string | und
       { signal },
     );
     if (state === "finished") return String(outcome);
-    if (state !== "settled")
-      throw new CodedError("NOT_FOUND", `${server} does not know this update`);
+    if (state !== "settled") return undefined;
     const { outcome: receiptOutcome, height } = (receipt ?? {}) as JsonObject;
     return height === 0
       ? String(receiptOutcome)
@@ -87,8 +86,8 @@ export async function compareCausally(
     if (a.in.commit === b.in.commit) return withoutChain("concurrent");
     return withoutChain(a.in.commit < b.in.commit ? "before" : "after");
   }
-  return confirmedResponse(trust.network, async (server) => {
-    const commitHeaders = await fetchHeaders(server, [first, last]);
+  return confirmedResponse(trust.network, async (server, signal) => {
+    const commitHeaders = await fetchHeaders(server, [first, last], signal);
     const { blocks, blockByPosition } = indexBlocks(commitHeaders, {
       network,
       verifier: trust.verifier,
@@ -128,10 +127,11 @@ function networkAt(commit: number, newest: Network): Network {
 async function fetchHeaders(
   server: string,
   [first, last]: readonly [number, number],
+  signal: AbortSignal,
 ): Promise<readonly CommitHeaders[]> {
   const commitHeaders: CommitHeaders[] = [];
   for (let after = first - 1; after < last; ) {
-    const headers = await call(server, commitsEndpoint, { after, tell: "headers" });
+    const headers = await call(server, commitsEndpoint, { after, tell: "headers" }, { signal });
     const decoded = read(headers, commitHeadersShape, "commits");
     const commits = decoded.ok ? decoded.value.filter(({ commit }) => commit !== undefined) : [];
     const next = commits.at(-1)?.commit?.index ?? after;
@@ -156,7 +156,7 @@ function indexBlocks(
   for (const { commit, headers } of commitHeaders) {
     let payload = 0;
     for (const signed of headers) {
-      const verified = verifySignedHeader(signed, config, verifier);
+      const verified = verifySignedHeader(signed, config, consensusVerifier(network, verifier));
       if (!verified.ok) continue;
       const { ref, header } = verified.value;
       const key = refKey(ref);

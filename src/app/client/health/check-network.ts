@@ -8,6 +8,7 @@ import { fetchListedMirrors } from "./listed-mirrors.ts";
 import { lostHeights } from "./lost-heights.ts";
 import { observeHosts } from "./observe-hosts.ts";
 import { coded, probed, stateFindings, unreported } from "./state-findings.ts";
+import { uploadFindings } from "./upload-findings.ts";
 import type { Reason } from "./waiting.ts";
 
 /** A view change may take this long, milliseconds. */
@@ -77,6 +78,7 @@ export async function checkNetwork({
         ),
     probed("the heights of readers", lostHeights(trust, hosts)),
     probed("content", sampleCopies()),
+    uploadFindings(network, servers),
   ]);
   const unproven = conclusion(
     "state-unproven",

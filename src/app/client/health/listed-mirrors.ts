@@ -6,7 +6,9 @@ export async function fetchListedMirrors({
   network,
 }: Trust): Promise<{ readonly urls: readonly string[]; readonly silent: readonly string[] }> {
   const responses = await Promise.allSettled(
-    network.writers.map(({ http }) => call(http, mirrorsEndpoint, {}, { timeoutMs: 3000 })),
+    network.writers.map(({ http }) =>
+      call(http, mirrorsEndpoint, {}, { timeoutMs: 3000, deadlineMs: 4000 }),
+    ),
   );
   const counts = new Map<string, number>();
   for (const response of responses) {

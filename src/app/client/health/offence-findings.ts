@@ -10,7 +10,7 @@ import {
 import { CodedError, isDigest, limits } from "../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import { call, convictionsEndpoint, evidenceEndpoint } from "../../shared/api/index.ts";
-import { requestQuorum } from "../verify/index.ts";
+import { requestAny, requestQuorum } from "../verify/index.ts";
 import type { Reason } from "./waiting.ts";
 
 /** Time in which a server must respond, milliseconds. */
@@ -56,13 +56,12 @@ async function fetchReports(
 
 async function fetchEvidence({ evidence: id, servers }: Report): Promise<Uint8Array | undefined> {
   if (!isDigest(id)) return undefined;
-  const wires = servers.map(async (server) => {
-    const wire = await call(server, evidenceEndpoint, { id }, { timeoutMs });
-    if (evidenceId(wire) !== id)
-      throw new CodedError("VERIFICATION_FAILED", `${server} sent other evidence`);
-    return wire;
-  });
-  return Promise.any(wires).catch(() => undefined);
+  const found = await requestAny(servers, async (server, signal) => {
+    const wire = await call(server, evidenceEndpoint, { id }, { timeoutMs, signal });
+    if (evidenceId(wire) === id) return wire;
+    throw new CodedError("VERIFICATION_FAILED", `${server} sent other evidence`);
+  }).catch(() => undefined);
+  return found?.response;
 }
 
 function explain(

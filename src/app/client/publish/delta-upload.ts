@@ -19,7 +19,7 @@ import {
   type ReadLocal,
   totalLength,
 } from "../../shared/delta/index.ts";
-import { discardBody, ServerError } from "../../shared/http/index.ts";
+import { type Attempt, discardBody, ServerError } from "../../shared/http/index.ts";
 
 /** Milliseconds that a writer may take to assemble a blob and make it durable. */
 const assembleTimeoutMs = 120_000;
@@ -44,12 +44,12 @@ interface DeltaBlob {
  * and false if the versions share too little or the writer rejects the result.
  */
 export async function sendDelta(
-  { writer, signal }: { readonly writer: string; readonly signal: AbortSignal },
+  { writer, attempt }: { readonly writer: string; readonly attempt: Attempt },
   { id, digest, size, base, file }: DeltaBlob,
   report: (bytes: number) => void,
 ): Promise<boolean> {
   const server = new URL(writer).origin;
-  const sums = await call(server, sumsEndpoint, { digest: base }, { signal }).catch(
+  const sums = await call(server, sumsEndpoint, { digest: base }, attempt).catch(
     (error: unknown) => {
       if (error instanceof ServerError) return undefined;
       throw error;
@@ -72,7 +72,7 @@ export async function sendDelta(
       for (const range of ranges) yield* readRange(file, range, report);
     })();
     try {
-      const options = { body, timeoutMs: assembleTimeoutMs, signal };
+      const options = { body, timeoutMs: assembleTimeoutMs, ...attempt };
       discardBody(
         (await callStreaming(writer, uploadLargeRoute, { id, digest, position }, options)).body,
       );
@@ -85,7 +85,7 @@ export async function sendDelta(
   const content = () => readRange(file, { start: 0, end: size }, () => undefined);
   // A busy writer may not list its chunks in time. Any lasting fault ends the next request too.
   const cuts = mayShareMore({ prefix, suffix }, [size, sums.size])
-    ? await fetchCuts({ server, digest: base, size: sums.size }, content, { signal }).catch(
+    ? await fetchCuts({ server, digest: base, size: sums.size }, content, attempt).catch(
         () => undefined,
       )
     : undefined;

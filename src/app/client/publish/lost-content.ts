@@ -5,13 +5,15 @@ import {
   suspectsEndpoint,
   suspectsPerPage,
 } from "../../shared/api/index.ts";
-import { ServerError } from "../../shared/http/index.ts";
+import { longResponse, ServerError } from "../../shared/http/index.ts";
+import { requestEach } from "../verify/index.ts";
 import { readRange } from "./delta-upload.ts";
-import { settleTimeoutMs } from "./stepwise-upload.ts";
 
 /** Pages of suspects that are read from one host. */
 const pagesMax = 100;
 const listTimeoutMs = 5000;
+/** The idle timeout of an upload: milliseconds, plus the time in which a slow disk makes the file durable. */
+const supply = { timeoutMs: 10_000, storedBytesPerMs: 20_000 };
 
 /** The outcome for one file and one host. */
 export interface Supplied {
@@ -34,17 +36,18 @@ export class LostContent {
     onIncomplete: (server: string, reason: string) => void,
   ): Promise<LostContent> {
     const lost = new LostContent();
-    const list = async (server: string): Promise<void> => {
+    const listed = await requestEach(servers, async (server, signal) => {
       const suspects = new Set<Digest>();
       lost.#suspects.set(server, suspects);
       try {
-        for await (const digest of fetchSuspects(server)) suspects.add(digest);
+        for await (const digest of fetchSuspects(server, signal)) suspects.add(digest);
       } catch (error) {
         const isEarlierRelease = error instanceof ServerError && error.status === 404;
-        if (!isEarlierRelease) onIncomplete(server, messageOf(error));
+        if (!isEarlierRelease && !signal.aborted) onIncomplete(server, messageOf(error));
       }
-    };
-    await Promise.all(servers.map(list));
+    });
+    for (const server of servers)
+      if (!listed.has(server)) onIncomplete(server, "it takes far longer than the other hosts");
     return lost;
   }
 
@@ -64,7 +67,11 @@ export class LostContent {
           server,
           supplySuspectEndpoint,
           { digest },
-          { body, timeoutMs: settleTimeoutMs },
+          {
+            body,
+            ...longResponse,
+            timeoutMs: supply.timeoutMs + Math.ceil(size / supply.storedBytesPerMs),
+          },
         ).then(
           () => undefined,
           (error: Error) => error.message,
@@ -75,10 +82,15 @@ export class LostContent {
   }
 }
 
-async function* fetchSuspects(server: string): AsyncGenerator<Digest> {
+async function* fetchSuspects(server: string, signal: AbortSignal): AsyncGenerator<Digest> {
   let after: Digest | undefined;
   for (let pages = 0; pages < pagesMax; pages++) {
-    const page = await call(server, suspectsEndpoint, { after }, { timeoutMs: listTimeoutMs });
+    const page = await call(
+      server,
+      suspectsEndpoint,
+      { after },
+      { timeoutMs: listTimeoutMs, signal },
+    );
     yield* page.map(({ digest }) => digest);
     if (page.length < suspectsPerPage) return;
     after = page.at(-1)?.digest;

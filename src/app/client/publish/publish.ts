@@ -67,7 +67,7 @@ export async function publishChanges(options: {
   readonly onWitnessed?: (rows: readonly WitnessStatus[]) => void;
   /** Called as content is sent, and when the update enters a later phase. */
   readonly onProgress?: (progress: PublishProgress) => void;
-  /** Called when a writer's receipt is overdue, before the update is sent to another writer too. */
+  /** Called for a writer that has stalled, or is much slower than another. The update goes to another writer too. */
   readonly onSlowWriter?: (writer: string) => void;
   /** @deprecated Use `onSlowWriter`. */
   readonly onLate?: (writer: string) => void;
@@ -85,6 +85,8 @@ export async function publishChanges(options: {
     changes,
     sizes,
     signer,
+    hasOtherWriters: options.writers.length > 1,
+    isToSoleWriter: trust.network.writers.length === 1,
     files: filesByDigest(options.local),
     bases: plan.bases ?? new Map(),
     progress,
@@ -95,18 +97,19 @@ export async function publishChanges(options: {
   const onSlowWriter = options.onSlowWriter ?? options.onLate;
   const leaves = (): LocalLeaf[] =>
     plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
+  const beforeReceipt = (signal: AbortSignal): Promise<void> =>
+    awaitImportCheck(id, { ...options, trust }, signal);
   let changed: Error | undefined;
   const published = await submitWithFailover(
     trust,
-    { writers, id, onSlowWriter, bytes: bytesOf(changes, sizes) },
-    async (writer, signal) => {
+    { writers, id, onSlowWriter, beforeReceipt, bytes: bytesOf(changes, sizes) },
+    async (writer, attempt) => {
       // No other writer would accept the content either.
       if (changed !== undefined) throw changed;
-      await upload.sendTo(writer, { signal }).catch(async (error: unknown) => {
+      await upload.sendTo(writer, attempt).catch(async (error: unknown) => {
         if (suggestsChange(error)) changed ??= await findChanged(leaves()).catch(() => undefined);
         throw error;
       });
-      await awaitImportCheck(id, { ...options, trust });
     },
   ).catch(async (error: unknown) => {
     if (error instanceof ApprovalNeededError && isSealedTreeName(plan.tree))
@@ -134,12 +137,17 @@ function signChanges(changes: Uint8Array, options: PublishOptions): SignedUpdate
   return signUpdate(record, signer);
 }
 
-async function awaitImportCheck(id: Digest, options: PublishOptions): Promise<void> {
+async function awaitImportCheck(
+  id: Digest,
+  options: PublishOptions,
+  signal: AbortSignal,
+): Promise<void> {
   const { trust, writers, source, onWitnessed: onSeen } = options;
   if (source === undefined) return;
   const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
   const believed = agreementThreshold(trust, writers);
-  await waitForWitnesses({ writers, id, observers: source.observers, believed, timeoutMs, onSeen });
+  const { observers } = source;
+  await waitForWitnesses({ writers, id, observers, believed, timeoutMs, onSeen, signal });
 }
 
 function requirePublished({ outcome, conflicts }: Published["verified"], tree: string): void {
@@ -180,7 +188,7 @@ export async function resubmit(
   const settled = await submitWithFailover(
     trust,
     { writers, id: update.id, bytes: bytesOf(changes, sizes) },
-    (writer, signal) => upload.sendTo(writer, { signal }),
+    (writer, attempt) => upload.sendTo(writer, attempt),
   );
   return { ...settled, uploadedBytes: progress.doneBytes };
 }
@@ -225,8 +233,8 @@ export async function changePublisher(options: {
   const published = await submitWithFailover(
     trust,
     { writers, id: change.id },
-    async (writer, signal) => {
-      await call(writer, changePolicyEndpoint, {}, { body: change.wire, signal });
+    async (writer, attempt) => {
+      await call(writer, changePolicyEndpoint, {}, { body: change.wire, ...attempt });
     },
   );
   if (published.verified.outcome !== "published")

@@ -1,8 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Digest, toBase64 } from "../../../core/base/index.ts";
+import { CodedError, type Digest, defined, toBase64 } from "../../../core/base/index.ts";
 import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../../core/proof/index.ts";
 import { call, newestUpdateEndpoint, updateStatusEndpoint, urlAt } from "../../shared/api/index.ts";
-import { isBusy, type RequestOptions, ServerError } from "../../shared/http/index.ts";
+import {
+  fanOut,
+  isBusy,
+  OrderedSelector,
+  type RequestOptions,
+  ServerError,
+} from "../../shared/http/index.ts";
 import { EpochTrust, requestAny, verifyAcrossEpochs } from "../verify/index.ts";
 import { ApprovalNeededError } from "./publish-errors.ts";
 import { settleTimeoutMs } from "./stepwise-upload.ts";
@@ -23,8 +29,10 @@ export interface Published {
 export type Settled = Omit<Published, "uploadedBytes">;
 
 const waitS = 20;
-/** Milliseconds between two requests, in case a writer ignores `wait`. */
-const receiptPollMs = 100;
+/** Milliseconds between two requests to a server that ignores `wait`, and to one that has failed. */
+const pauseMs = { pending: 100, failed: 1000 };
+/** Milliseconds after which a further writer is asked for the receipt. */
+const hedgeMs = 2000;
 
 /** Returns how many writers must agree so that one of them is honest: f + 1, or all if fewer are given. */
 export function agreementThreshold({ network }: Trust, writers: readonly string[]): number {
@@ -33,8 +41,7 @@ export function agreementThreshold({ network }: Trust, writers: readonly string[
 
 /**
  * Waits until the outcome of an update is certified, and verifies the receipt. Polls the writer that accepted the
- * update first, then the others in rotation: any of them can supply the receipt, and one that always responds "pending"
- * must not block progress. Throws {@link ApprovalNeededError} once more than f writers report missing signatures.
+ * update, and soon the others too, since any of them can supply the receipt. Throws {@link ApprovalNeededError} once more than f writers report missing signatures.
  */
 export async function awaitReceipt(
   trust: Trust,
@@ -50,27 +57,44 @@ export async function awaitReceipt(
     readonly isStalled: () => boolean;
   },
   id: Digest,
-): Promise<Settled> {
-  const servers = [writer, ...all.filter((other) => other !== writer)];
+): Promise<Omit<Settled, "writer">> {
   const missingByServer = new Map<string, number>();
-  for (let i = 0; !isStalled(); i++) {
-    const server = servers[i % servers.length] ?? writer;
-    try {
-      const settled = await pollReceipt(trust, server, { id, signal });
-      if (typeof settled !== "number") return { ...settled, writer };
-      missingByServer.set(server, settled);
-    } catch (error) {
-      // Errors of other servers say nothing about the writer that accepted the update.
-      if (server === writer && !isBusy(error)) throw error;
-    }
+  const poll = async (
+    server: string,
+    polling: AbortSignal,
+  ): Promise<Omit<Settled, "writer"> | undefined> => {
+    const status = await pollReceipt(trust, server, { id, signal: polling }).catch(
+      async (error: unknown) => {
+        // Errors of other servers say nothing about the writer that accepted the update.
+        if (server === writer && !isBusy(error)) throw error;
+        await sleep(pauseMs.failed, undefined, { signal: polling });
+      },
+    );
+    if (typeof status === "object") return status;
+    if (status !== undefined) missingByServer.set(server, status);
     const missing = agreedCount([...missingByServer.values()], agreementThreshold(trust, all));
     if (missing > 0) throw new ApprovalNeededError(id, missing);
-    await sleep(receiptPollMs, undefined, { signal });
-  }
-  throw new CodedError(
-    "NO_QUORUM",
-    `${id} made no progress for ${settleTimeoutMs / 1000} s, but may still be published`,
-  );
+    return undefined;
+  };
+  const { responses } = await fanOut<string, Omit<Settled, "writer">>({
+    selector: new OrderedSelector([writer, ...all]),
+    request: async (server, { signal: polling, onError }) => {
+      while (!isStalled()) {
+        const settled = await poll(server, polling);
+        if (settled !== undefined) return settled;
+        onError("it has no receipt yet");
+        await sleep(pauseMs.pending, undefined, { signal: polling });
+      }
+      throw new CodedError(
+        "NO_QUORUM",
+        `${id} made no progress for ${settleTimeoutMs / 1000} s, but may still be published`,
+      );
+    },
+    hedgeMs,
+    isFinal: () => true,
+    signal,
+  });
+  return defined([...responses.values()][0], "every error ends the fan-out");
 }
 
 /** Returns the positive number that occurs at least `times` times, or 0 if there is none. */
@@ -121,7 +145,12 @@ export async function requestStatus(
     options,
   );
   if (state !== "settled") return { state, missingApprovals };
-  const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
+  const verified = await verifyAcrossEpochs(
+    trust,
+    server,
+    () => verifyReceipt(trust, receipt),
+    options.signal,
+  );
   if (!verified.ok)
     throw new ServerError(
       server,

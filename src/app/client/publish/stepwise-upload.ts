@@ -13,6 +13,7 @@ import {
 } from "../../shared/api/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
 import {
+  type Attempt,
   bulkHeaderBytes,
   discardBody,
   ServerError,
@@ -32,7 +33,7 @@ export const settleTimeoutMs = 120_000;
 /** A writer that receives an upload. */
 export interface Target {
   readonly writer: string;
-  readonly signal: AbortSignal;
+  readonly attempt: Attempt;
 }
 
 /** A signed update, and where its content is. */
@@ -60,29 +61,29 @@ export class StepwiseUpload {
   }
 
   /** Uploads and submits the update. */
-  async sendTo(writer: string, { signal }: { readonly signal: AbortSignal }): Promise<void> {
+  async sendTo(writer: string, attempt: Attempt): Promise<void> {
     const { id, wire } = this.#content.update;
-    const requestOptions = { body: wire, signal };
+    const requestOptions = { body: wire, ...attempt };
     const { state } = await call(writer, openUpdateEndpoint, {}, requestOptions);
     if (state === "ordered") return;
     if (state === "needs-changes") {
-      const options = { body: this.#content.changes, timeoutMs: settleTimeoutMs, signal };
+      const options = { body: this.#content.changes, timeoutMs: settleTimeoutMs, ...attempt };
       await call(writer, uploadChangesEndpoint, { id }, options);
     }
-    await this.#sendMissing({ writer, signal });
-    await call(writer, submitUpdateEndpoint, { id }, { signal });
+    await this.#sendMissing({ writer, attempt });
+    await call(writer, submitUpdateEndpoint, { id }, attempt);
   }
 
   /** Sends what the writer lacks, each blob once. Fails if the writer requests anything else. */
   async #sendMissing(target: Target): Promise<void> {
-    const { writer, signal } = target;
+    const { writer, attempt } = target;
     const unsent = new Set(this.#content.files.keys());
     for (;;) {
       const missing = await call(
         writer,
         missingBlobsEndpoint,
         { id: this.#content.update.id },
-        { signal },
+        attempt,
       );
       if (missing.length === 0) return;
       if (!missing.every(({ digest }) => unsent.delete(digest))) throw stillMissing(target);
@@ -91,15 +92,16 @@ export class StepwiseUpload {
   }
 
   async #send(target: Target, missing: readonly { digest: Digest; size: number }[]): Promise<void> {
-    const { writer, signal } = target;
+    const { writer, attempt } = target;
     const missingBytes = missing.reduce((sum, { size }) => sum + size, 0);
+    attempt.progress.expect(missingBytes);
     const report = this.#content.progress.expect(writer, missingBytes);
     const small = missing.filter(({ size }) => size <= limits.packedBlobBytesMax);
     const batches = batchesByWeight(small, bulkBytes, ({ size }) => bulkHeaderBytes + size);
     await forEachConcurrent(batches, concurrentUploads, async (batch) => {
       const buffer = this.#buffers.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
       const body = this.#encodeBulk(batch, buffer);
-      const options = { body, timeoutMs: settleTimeoutMs, signal };
+      const options = { body, timeoutMs: settleTimeoutMs, ...attempt };
       await call(writer, uploadBlobsEndpoint, { id: this.#content.update.id }, options);
       // Only after a success: after a failure the buffer may still be in transit.
       this.#buffers.push(buffer);
@@ -130,25 +132,25 @@ export class StepwiseUpload {
 
   /** Uploads a large file. Resumes an interrupted upload, and sends only the delta against an older version. */
   async #sendLarge(
-    { writer, signal }: Target,
+    { writer, attempt }: Target,
     blob: { digest: Digest; size: number },
     report: (bytes: number) => void,
   ): Promise<void> {
     const { digest, size } = blob;
     const { id } = this.#content.update;
     const file = this.#file(digest);
-    const offset = await call(writer, uploadOffsetEndpoint, { id, digest }, { signal });
+    const offset = await call(writer, uploadOffsetEndpoint, { id, digest }, attempt);
     const base = this.#content.bases.get(digest);
     if (
       offset === 0 &&
       base !== undefined &&
-      (await sendDelta({ writer, signal }, { id, digest, size, base, file }, report))
+      (await sendDelta({ writer, attempt }, { id, digest, size, base, file }, report))
     )
       return;
     const start = offset !== undefined && offset < size ? offset : 0;
     const body = readRange(file, { start, end: size }, report);
     const params = { id, digest, position: { offset: start } };
-    const options = { body, timeoutMs: settleTimeoutMs, signal };
+    const options = { body, timeoutMs: settleTimeoutMs, ...attempt };
     discardBody((await callStreaming(writer, uploadLargeRoute, params, options)).body);
   }
 }

@@ -14,8 +14,8 @@ export async function submitNotice(
 ): Promise<Settled> {
   const body = encodeTakedown(takedown);
   const submission = { writers: await sortByResponsiveness(servers), id: takedown.id };
-  const settled = await submitWithFailover(trust, submission, async (writer, signal) => {
-    await call(writer, takedownEndpoint, {}, { body, signal });
+  const settled = await submitWithFailover(trust, submission, async (writer, attempt) => {
+    await call(writer, takedownEndpoint, {}, { body, ...attempt });
   });
   if (settled.verified.outcome !== "published") throw new RefusedError(settled.verified.outcome);
   return settled;

@@ -1,19 +1,18 @@
 import { CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
-import { failOver, linkedAbort, minBytesPerMs, ServerError } from "../../shared/http/index.ts";
-import { agreedRefusal } from "../verify/index.ts";
+import { type Attempt, failOver, linkedAbort, ServerError } from "../../shared/http/index.ts";
+import { agreedRefusal, rememberSlow } from "../verify/index.ts";
 import { ApprovalNeededError } from "./publish-errors.ts";
 import { agreementThreshold, awaitReceipt, type Settled } from "./receipts.ts";
-import { type Replication, untilStalled } from "./replication.ts";
+import { untilReplicated } from "./replication.ts";
 import { settleTimeoutMs } from "./stepwise-upload.ts";
 import { NotWitnessedError } from "./witnesses.ts";
 
 /**
- * A writer counts as slow once the receipt takes `factor` times as long as the submission, plus `extraMs` milliseconds.
- * It may be withholding the update or its content from the other writers. That is checked again every `everyMs`
- * milliseconds for as long as they fetch the content at the minimum rate.
+ * A writer has stalled after `ms` milliseconds without progress, plus the time in which a fast one decodes the change
+ * list and makes the content durable; bytes per millisecond.
  */
-const slowWriter = { factor: 4, extraMs: 3000, everyMs: 30_000 };
+const stall = { ms: 5000, listBytesPerMs: 1000, bytesPerMs: 100_000 };
 /** Bytes of a change list that the slowest writer executes per millisecond. */
 const executedBytesPerMs = 100;
 
@@ -23,64 +22,57 @@ export interface UpdateBytes {
   readonly total: number;
 }
 
+/** A signed record, and the writers that may order it. */
+interface Submission {
+  readonly writers: readonly string[];
+  readonly id: Digest;
+  readonly bytes?: UpdateBytes;
+  readonly onSlowWriter?: ((writer: string) => void) | undefined;
+  /** Waits for what must happen between the submission and the receipt. */
+  readonly beforeReceipt?: (signal: AbortSignal) => Promise<void>;
+}
+
+const noBytes: UpdateBytes = { list: 0, total: 0 };
+
 /**
- * Submits a record to one writer after another until there is a receipt. A single writer's refusal may be dishonest, so
- * a refusal counts only if more than f writers agree on it.
+ * Submits a record through one of the writers, and waits for its receipt. A single writer's refusal may be dishonest,
+ * so a refusal counts only if more than f writers agree on it.
  */
 export async function submitWithFailover(
   trust: Trust,
-  {
-    writers,
-    id,
-    onSlowWriter,
-    bytes = { list: 0, total: 0 },
-  }: {
-    readonly writers: readonly string[];
-    readonly id: Digest;
-    readonly bytes?: UpdateBytes;
-    readonly onSlowWriter?: ((writer: string) => void) | undefined;
-  },
-  submit: (writer: string, signal: AbortSignal) => Promise<void>,
+  submission: Submission,
+  submit: (writer: string, attempt: Attempt) => Promise<void>,
 ): Promise<Settled> {
-  const { writers: committee, quorum } = trust.network;
-  const replication: Replication = {
-    id,
-    totalBytes: bytes.total,
-    writers: committee.map(({ http }) => http),
-    quorum,
+  const { writers, bytes = noBytes, onSlowWriter } = submission;
+  const slow = new Set<string>();
+  const onSlow = (writer: string): void => {
+    if (slow.has(writer)) return;
+    slow.add(writer);
+    rememberSlow(writer);
+    onSlowWriter?.(writer);
   };
-  const timeoutMs = settleTimeoutMs + bytes.list / executedBytesPerMs;
-  let submissions = 0;
-  const outcome = await failOver<Settled>(writers, {
-    request: async (writer, { signal, onError }) => {
-      const startedMs = performance.now();
-      await submit(writer, signal);
-      const overdueMs = slowWriter.extraMs + slowWriter.factor * (performance.now() - startedMs);
-      // One of f + 1 writers is honest, so another would not help.
-      const isLast = ++submissions > trust.network.faults.f || writer === writers.at(-1);
-      const tryNext = (): void => {
-        onSlowWriter?.(writer);
-        onError("its receipt is late");
-      };
-      const watch = linkedAbort(signal);
-      const slow = { firstMs: overdueMs, everyMs: slowWriter.everyMs, minBytesPerMs };
-      if (!isLast) untilStalled(replication, slow, watch.signal).then(tryNext, () => undefined);
-      let isStalled = false;
-      const stall = { firstMs: timeoutMs, everyMs: timeoutMs, minBytesPerMs: 0 };
-      untilStalled(replication, stall, watch.signal).then(
-        () => (isStalled = true),
-        () => undefined,
-      );
-      const waiting = { writer, all: writers, signal, isStalled: () => isStalled };
-      return awaitReceipt(trust, waiting, id).finally(() => {
-        watch.abort();
-        watch.end();
-      });
-    },
+  // Any attempt can get the receipt, also one whose writer has withheld the update.
+  let lastWriter: string | undefined;
+  const outcome = await failOver(writers, {
+    request: (writer, attempt) =>
+      attempt.progress.locally(async () => {
+        attempt.progress.expect(bytes.total);
+        await submit(writer, attempt);
+        if (lastWriter !== undefined && lastWriter !== writer) onSlow(lastWriter);
+        lastWriter = writer;
+        return awaitOutcome(trust, { ...submission, writer }, attempt);
+      }),
+    counts: "sent",
+    stallMs: stall.ms + bytes.list / stall.listBytesPerMs + bytes.total / stall.bytesPerMs,
+    // One of f + 1 writers is honest.
+    atOnceMax: Math.max(2, trust.network.faults.f + 1),
+    onLate: onSlow,
+    onSlow,
     // The update is ordered already. Another writer could do no more.
     isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
   });
-  for (const response of outcome.responses.values()) return response;
+  if (outcome.winner !== undefined)
+    return { ...outcome.winner.response, writer: lastWriter ?? outcome.winner.party };
   const errors = [...outcome.errors].map(([writer, error]) =>
     error instanceof ServerError
       ? error
@@ -91,9 +83,38 @@ export async function submitWithFailover(
   if (refusal) throw refusal;
   const lines = errors.map(({ message }) => `\n  ${message}`);
   const summary =
-    submissions === 0 ? "no writer accepted the update" : "the update has no receipt yet";
+    lastWriter === undefined ? "no writer accepted the update" : "the update has no receipt yet";
   const advice = "see smalti status, and run the same command again; it continues where it ended";
   throw new CodedError("NO_QUORUM", `${summary}${lines.join("")}\n${advice}`);
+}
+
+/** Waits for the receipt. The writer must make progress only until a quorum has the content. */
+async function awaitOutcome(
+  trust: Trust,
+  { writer, writers, id, bytes = noBytes, beforeReceipt }: Submission & { readonly writer: string },
+  { signal: parent, progress }: Attempt,
+): Promise<Omit<Settled, "writer">> {
+  const { writers: committee, quorum } = trust.network;
+  const replication = { id, quorum, totalBytes: bytes.total };
+  const { signal, abort, end } = linkedAbort(parent);
+  let advancedMs = 0;
+  const onProgress = (stored: number): void => {
+    advancedMs = performance.now();
+    progress.add(stored);
+  };
+  progress.expect(bytes.total);
+  const holders = committee.map(({ http }) => http);
+  void progress.waitFor(untilReplicated({ ...replication, writers: holders }, onProgress, signal));
+  try {
+    await beforeReceipt?.(signal);
+    advancedMs = performance.now();
+    const timeoutMs = settleTimeoutMs + bytes.list / executedBytesPerMs;
+    const isStalled = (): boolean => performance.now() > advancedMs + timeoutMs;
+    return await awaitReceipt(trust, { writer, all: writers, signal, isStalled }, id);
+  } finally {
+    abort();
+    end();
+  }
 }
 
 function isNotAWriter(error: unknown): boolean {

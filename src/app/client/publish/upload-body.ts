@@ -47,7 +47,7 @@ async function* readLarge(
   let offset = start;
   for await (const piece of readRange(file, { start, end: size }, () => undefined, buffer)) {
     offset += piece.length;
-    // The idle timeout of a request and the progress see only whole writes, so a slow link needs small ones.
+    // The user sees the progress only after each piece.
     for (let at = 0; at < piece.length; at += pieceBytes) {
       yield piece.subarray(at, at + pieceBytes);
       report(Math.min(pieceBytes, piece.length - at));

@@ -4,7 +4,13 @@ import type { Signer } from "../../../core/crypto/index.ts";
 import { signFetchRequest } from "../../../core/mirror/index.ts";
 import { call, type UploadState, uploadEndpoint } from "../../shared/api/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
-import { frameOf, ServerError, writeItemHeader } from "../../shared/http/index.ts";
+import {
+  type Attempt,
+  frameOf,
+  longResponse,
+  ServerError,
+  writeItemHeader,
+} from "../../shared/http/index.ts";
 import { sendDelta } from "./delta-upload.ts";
 import type { Target } from "./stepwise-upload.ts";
 import {
@@ -25,12 +31,16 @@ const relayedBytesMin = 4 * 1024 * 1024;
 const progressBytesMin = 64 * 1024;
 /** Pauses before each question how much the writer kept, milliseconds. It may still be storing what has arrived. */
 const resumePausesMs = [0, 500, 2000];
-/** A writer gets twice what it first lacked, plus this many bytes for what was in transit at interruptions. */
+/** A writer gets at most twice what it first lacked, plus this many bytes for what was in transit at interruptions. */
 const resentBytesMax = 32 * 1024 * 1024;
+/** The slowest writer checks this many `bytes` for each request, where every blob counts `perBlob` more. */
+const checkedMin = { bytes: 1024 * 1024, perBlob: 32 * 1024 };
 /** Deltas in progress at once. Each takes several round trips. */
 const concurrentDeltas = 4;
 /** Statuses with which an earlier release, or a proxy with a size limit, refuses the streamed upload. */
 const unsupportedStatuses: readonly number[] = [404, 405, 413, 415];
+
+const longLimits = { ...longResponse, timeoutMs: settleTimeoutMs };
 
 type OpenState = Extract<UploadState, { state: "open" }>;
 
@@ -40,6 +50,10 @@ export interface UploadOptions extends UploadContent {
   readonly sizes: ReadonlyMap<Digest, number>;
   /** Signs the ticket with which hosts relay the content. Without it, they fetch the content after ordering. */
   readonly signer?: Signer;
+  /** Whether the network has no second copy of what its writer stores. That writer then checks what it reuses. */
+  readonly isToSoleWriter?: boolean;
+  /** Whether the publisher knows more than one writer. */
+  readonly hasOtherWriters?: boolean;
 }
 
 /**
@@ -48,26 +62,25 @@ export interface UploadOptions extends UploadContent {
  */
 export class Upload {
   readonly #options: UploadOptions;
+  #wasInterrupted = false;
 
   constructor(options: UploadOptions) {
     this.#options = options;
   }
 
   /** Uploads and submits the update. */
-  async sendTo(writer: string, options: { readonly signal: AbortSignal }): Promise<void> {
-    const isSubmitted = await this.#stream({ writer, signal: options.signal }).catch(
-      (error: unknown) => {
-        if (isUnsupported(error)) return false;
-        throw error;
-      },
-    );
-    if (!isSubmitted) await new StepwiseUpload(this.#options).sendTo(writer, options);
+  async sendTo(writer: string, attempt: Attempt): Promise<void> {
+    const isSubmitted = await this.#stream({ writer, attempt }).catch((error: unknown) => {
+      if (isUnsupported(error)) return false;
+      throw error;
+    });
+    if (!isSubmitted) await new StepwiseUpload(this.#options).sendTo(writer, attempt);
     this.#options.progress.enter("order", writer);
   }
 
   /** Returns false if the writer's first reply is not one of the streamed upload. */
   async #stream(target: Target): Promise<boolean> {
-    const state = await this.#open(target);
+    const state = await this.#awaitCheck(target, await this.#open(target));
     if (state === undefined) return false;
     if (state.state === "open") await this.#resumeOrRestart(target, state);
     else if (state.state !== "ordered") throw stillMissing(target);
@@ -77,15 +90,16 @@ export class Upload {
   /** Sends the record and the change list, and the content too if it is tiny. */
   async #open(target: Target): Promise<UploadState | undefined> {
     const { update, changes, sizes, files, progress } = this.#options;
+    const check = this.#options.isToSoleWriter === true && files.size > 0 ? 1 : undefined;
     const header = writeItemHeader({
       digest: update.record.changes.digest,
       start: 0,
       size: changes.length,
     });
     if (changes.length > unaskedListBytesMax) {
-      const state = await this.#request(target, this.#head());
+      const state = await this.#request(target, this.#head(), check);
       if (state?.state !== "needs-changes") return state;
-      return this.#request(target, inPieces([this.#head(), header, changes]));
+      return this.#request(target, streamOf([this.#head(), header, changes]), check);
     }
     const items = [...sizes].flatMap(([digest, size]) => {
       const file = files.get(digest);
@@ -95,9 +109,22 @@ export class Upload {
     const pieces = [this.#head(unasked.length === sizes.size), header, changes];
     for await (const piece of encodeItems(unasked, () => undefined))
       pieces.push(Buffer.from(piece));
-    const state = await this.#request(target, Buffer.concat(pieces));
+    const state = await this.#request(target, Buffer.concat(pieces), check);
     if (state !== undefined && unasked.length > 0)
       progress.expect(target.writer, bytesOf(unasked))(bytesOf(unasked));
+    return state;
+  }
+
+  /** Waits while the writer reads the blobs that it has, unless it is implausibly slow. */
+  async #awaitCheck(
+    target: Target,
+    first: UploadState | undefined,
+  ): Promise<UploadState | undefined> {
+    let [state, budget] = [first, 0];
+    if (state?.state === "checking")
+      for (const size of this.#options.sizes.values()) budget += checkedMin.perBlob + size;
+    for (; state?.state === "checking" && budget > -checkedMin.bytes; budget -= checkedMin.bytes)
+      state = await this.#request(target, this.#head(), budget > 0 ? 1 : undefined);
     return state;
   }
 
@@ -115,21 +142,32 @@ export class Upload {
 
   /** Streams what the writer lacks, and resumes after an interruption for as long as that makes progress. */
   async #sendMissing(target: Target, state: OpenState): Promise<void> {
-    const { progress } = this.#options;
+    const { progress, hasOtherWriters = false } = this.#options;
     const missing = this.#itemsOf(target, state);
-    const report = progress.expect(target.writer, bytesOf(missing));
-    const budgetEnd = progress.doneBytes + 2 * bytesOf(missing) + resentBytesMax;
+    const onSent = progress.expect(target.writer, bytesOf(missing));
+    let sentBytes = 0;
+    const report = (bytes: number): void => {
+      sentBytes += bytes;
+      onSent(bytes);
+    };
+    // Another writer is a better use of the link than sending much again, unless the link has failed with one before.
+    const isStrict = hasOtherWriters && !this.#wasInterrupted;
+    const budget = isStrict ? 1.5 * bytesOf(missing) : 2 * bytesOf(missing) + resentBytesMax;
     let items = await this.#sendDeltas(target, missing, report);
     for (;;) {
-      const doneBefore = progress.doneBytes;
+      const sentBefore = sentBytes;
       const error = await this.#sendItems(target, items, report).then(
         (last) => (last?.state === "ordered" ? undefined : stillMissing(target)),
         (cause: unknown) => cause,
       );
       if (error === undefined) return;
-      if (!isInterruption(error) || progress.doneBytes > budgetEnd) throw error;
-      const keptBytesMin = Math.min(progressBytesMin, (progress.doneBytes - doneBefore) / 2);
-      const rest = await this.#findRest(target, bytesOf(items) - keptBytesMin);
+      if (!isInterruption(error)) throw error;
+      this.#wasInterrupted = true;
+      const keptBytesMin = Math.min(progressBytesMin, (sentBytes - sentBefore) / 2);
+      const rest = await this.#findRest(
+        target,
+        Math.min(bytesOf(items) - keptBytesMin, budget - sentBytes),
+      );
       if (rest === "ordered") return;
       if (rest === undefined) throw error;
       items = rest;
@@ -142,7 +180,7 @@ export class Upload {
     bytesMax: number,
   ): Promise<readonly LocalItem[] | "ordered" | undefined> {
     for (const pauseMs of resumePausesMs) {
-      await sleep(pauseMs, undefined, { signal: target.signal });
+      await sleep(pauseMs, undefined, { signal: target.attempt.signal });
       const now = await this.#request(target, this.#head()).catch(() => undefined);
       if (now?.state !== "open") return now?.state === "ordered" ? "ordered" : undefined;
       const rest = this.#itemsOf(target, now);
@@ -177,6 +215,7 @@ export class Upload {
     report: (bytes: number) => void,
   ): Promise<UploadState | undefined> {
     const head = this.#head(bytesOf(items) >= relayedBytesMin);
+    target.attempt.progress.expect(bytesOf(items));
     async function* body(): AsyncGenerator<Uint8Array> {
       yield head;
       yield* encodeItems(items, report);
@@ -185,12 +224,17 @@ export class Upload {
   }
 
   #request(
-    { writer, signal }: Target,
+    { writer, attempt }: Target,
     body: Uint8Array | AsyncIterable<Uint8Array>,
+    check?: 1,
   ): Promise<UploadState | undefined> {
     const isShort = body instanceof Uint8Array && body.length <= 2 * unaskedBytesMax;
-    const limit = isShort ? {} : { timeoutMs: settleTimeoutMs, deadlineMs: 2 ** 31 - 1 };
-    return call(writer, uploadEndpoint, {}, { body, signal, ...limit });
+    return call(
+      writer,
+      uploadEndpoint,
+      { check },
+      { body, ...attempt, ...(!isShort && longLimits) },
+    );
   }
 
   /** Returns the frames with which every request begins. */
@@ -219,11 +263,8 @@ function bytesOf(items: readonly LocalItem[]): number {
   return items.reduce((sum, { start, size }) => sum + size - start, 0);
 }
 
-/** Yields bytes in writes that are small enough for the idle timeout on a slow link. */
-async function* inPieces(parts: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
-  for (const part of parts)
-    for (let at = 0; at < part.length; at += limits.blobChunkBytes)
-      yield part.subarray(at, at + limits.blobChunkBytes);
+async function* streamOf(parts: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+  yield* parts;
 }
 
 /** Counts as a refusal, so it ends the update only if an honest writer is among those that lack the content. */
@@ -237,8 +278,11 @@ function isUnsupported(error: unknown): boolean {
   return unsupportedStatuses.includes(error.status);
 }
 
-/** Whether the connection failed, or the writer ended a request that had lasted too long. */
+/** Whether the connection failed, the request lasted too long, or another upload of the same file got in between. */
 function isInterruption(error: unknown): boolean {
-  if (error instanceof ServerError) return error.status === 408;
+  if (error instanceof ServerError)
+    return (
+      error.status === 408 || (error.status >= 400 && hasCode(error, "INCOMPLETE", "BLOB_MISSING"))
+    );
   return hasCode(error, "ECONNRESET", "EPIPE", "ETIMEDOUT", "SILENT", "NO_SERVER");
 }

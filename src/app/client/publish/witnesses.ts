@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import { call, updateWitnessEndpoint } from "../../shared/api/index.ts";
+import { requestQuorum } from "../verify/index.ts";
 
 /** One writer's report on an imported update, which waits until enough writers have verified it against its source. */
 export interface WitnessStatus {
@@ -37,12 +38,30 @@ const pollMs = 300;
 /** Milliseconds after which running checks no longer extend the wait. A large archive may take hours. */
 const waitMsMax = 2 * 3_600_000;
 
-/** Queries one writer. It counts as silent if it does not know the update, or if its response is malformed. */
-async function fetchWitnessReport(writer: string, id: Digest): Promise<WitnessStatus> {
-  const response = await call(writer, updateWitnessEndpoint, { id }, { timeoutMs: 5000 }).catch(
-    () => undefined,
+/** Milliseconds that the other writers get once a quorum has responded. */
+const remainingMs = 3000;
+
+/** Queries all writers. One counts as silent if it does not know the update, or if its response is malformed. */
+async function fetchWitnessReports(
+  writers: readonly string[],
+  id: Digest,
+  signal: AbortSignal | undefined,
+): Promise<readonly WitnessStatus[]> {
+  const request = (writer: string, requestSignal: AbortSignal): Promise<WitnessStatus> =>
+    fetchWitnessReport(writer, id, requestSignal);
+  const rows = await requestQuorum(writers, request, { signal, remainingMs });
+  return writers.map(
+    (writer) =>
+      rows.find((row) => row.writer === writer) ?? { writer, state: "silent", detail: "" },
   );
-  if (response === undefined) return { writer, state: "silent", detail: "" };
+}
+
+async function fetchWitnessReport(
+  writer: string,
+  id: Digest,
+  signal: AbortSignal,
+): Promise<WitnessStatus> {
+  const response = await call(writer, updateWitnessEndpoint, { id }, { timeoutMs: 5000, signal });
   if (response.state !== "pending") return { writer, state: "done", detail: "" };
   // The writer is still fetching the content.
   const { state, detail } = response.witness ?? { state: "looking", detail: "" };
@@ -62,12 +81,13 @@ export async function waitForWitnesses(options: {
   readonly believed: number;
   readonly timeoutMs: number;
   readonly onSeen?: ((rows: readonly WitnessStatus[]) => void) | undefined;
+  readonly signal?: AbortSignal;
 }): Promise<void> {
-  const { writers, id, observers, believed, timeoutMs, onSeen } = options;
+  const { writers, id, observers, believed, timeoutMs, onSeen, signal } = options;
   const startedMs = performance.now();
   let lastViableMs = startedMs;
   for (;;) {
-    const rows = await Promise.all(writers.map((writer) => fetchWitnessReport(writer, id)));
+    const rows = await fetchWitnessReports(writers, id, signal);
     onSeen?.(rows);
     const count = (expected: WitnessStatus["state"]): number =>
       rows.filter(({ state }) => state === expected).length;
@@ -82,6 +102,6 @@ export async function waitForWitnesses(options: {
         throw new NotWitnessedError(rows, observers);
       throw new CodedError("NO_QUORUM", `the update ${id} was not ordered`);
     }
-    await sleep(pollMs);
+    await sleep(pollMs, undefined, { signal });
   }
 }

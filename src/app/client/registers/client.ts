@@ -1,8 +1,8 @@
 import {
-  BoundedMap,
   CodedError,
   compareText,
   type Digest,
+  hasCode,
   isRegisterPrefix,
   limits,
 } from "../../../core/base/index.ts";
@@ -14,8 +14,6 @@ import {
   commonEnd,
   findNewestRecord,
   isLater,
-  isSameCopy,
-  isSignedFor,
   isValidRecord,
   type Page,
   type Proposal,
@@ -23,12 +21,11 @@ import {
   type Reading,
   type RegisterRecord,
   type RegisterReply,
-  type RegisterState,
   registerStateShape,
   signProposal,
   storedRecordShape,
   supersedes,
-  type Timestamp,
+  timestampFloor,
   verifyReadReply,
   zeroTimestamp,
 } from "../../../core/register/index.ts";
@@ -38,6 +35,7 @@ import {
   responseVerifier,
   statementVerifier,
 } from "./committee-client.ts";
+import { RefusalReasons } from "./refusal-reasons.ts";
 import { pause, type RegisterTransport } from "./transport.ts";
 
 /** The record of a register, with the signed responses that prove it. */
@@ -55,9 +53,10 @@ export interface WrittenRegister {
 
 /** What a client sends with a proposal. */
 interface PrepareParams {
-  readonly isGuess: boolean;
   readonly base: RegisterRecord | undefined;
   readonly rivals: readonly Proposal[];
+  /** The servers consent to no timestamp up to this one (`timestampFloor`). Zero until they have said so. */
+  readonly floor: number;
 }
 
 type Consented = { readonly consents: Certificate };
@@ -70,8 +69,6 @@ interface Refused {
   readonly hasConsents: boolean;
 }
 
-/** Names whose last record is cached. With a cached record, the next write needs no extra round trip. */
-const cachedRecordsMax = 4096;
 /** Shortest wait for another client that uses the same key, milliseconds. The longest is twice that. */
 const sameKeyWaitMs = 1000;
 /** Attempts of one write while others write the same name. */
@@ -79,14 +76,12 @@ const attemptsMax = 32;
 
 /**
  * Reads and writes registers: small named values, stored by quorums of the network's writers, of which f may be
- * Byzantine. Operations are atomic (linearizable) and need no total order. A write takes two round trips. A read takes
+ * Byzantine. Operations are atomic (linearizable) and need no total order. A write takes three round trips. A read takes
  * one, unless a write is in progress (`docs/spec/registers.md`).
  */
 export class RegisterClient {
   readonly #committee: CommitteeClient;
   readonly #verifier: Verifier;
-  /** Name → its last record. Looking a name up does not renew it; `#remember` does. */
-  readonly #lastRecords = new BoundedMap<string, RegisterRecord>(cachedRecordsMax, "oldest");
 
   /**
    * `way`: the transport to the writers. `timeoutMs`: how long a quorum may take, ten seconds by default. `graceMs`:
@@ -118,28 +113,38 @@ export class RegisterClient {
     options: { readonly known?: Digest; readonly waitMs?: number; readonly nonce?: Digest } = {},
   ): Promise<ReadRegister> {
     for (;;) {
-      const { network, responses } = await this.#committee.request({
-        request: (tag) => ({ ...tag, kind: "read", name }),
-        verify: (_, { network: replyNetwork, nonce }, wire) => {
-          const verified = verifyReadReply(
-            { network: replyNetwork, verifier: this.#verifier },
-            { name, nonce },
-            wire,
-          );
-          return verified && { wire, record: verified.record };
-        },
-        ...options,
-      });
-      const records = new Map([...responses].map(([member, { record }]) => [member, record]));
-      const { record, holders } = findNewestRecord(records, { network, verifier: this.#verifier });
+      const { network, responses, record, holders } = await this.#query(name, options);
       const { epoch, quorum } = network;
       const isOnQuorum = record === undefined || holders.size >= quorum;
       const stored = isOnQuorum ? { epoch, votes: [] } : await this.#store(record);
       // The replies and the write-back certificate must be from the same epoch.
       if (stored.epoch !== epoch) continue;
-      if (record !== undefined) this.#remember(record);
       return { record, epoch, stored, replies: [...responses.values()].map(({ wire }) => wire) };
     }
+  }
+
+  /** Returns the latest record that a quorum has, without writing it back. */
+  async #query(
+    name: string,
+    options: Parameters<RegisterClient["read"]>[1] = {},
+  ): Promise<QuorumResponses<{ readonly wire: Uint8Array }> & ReturnType<typeof findNewestRecord>> {
+    const result = await this.#committee.request({
+      request: (tag) => ({ ...tag, kind: "read", name }),
+      verify: (_, { network, nonce }, wire) => {
+        const verified = verifyReadReply(
+          { network, verifier: this.#verifier },
+          { name, nonce },
+          wire,
+        );
+        return verified && { wire, record: verified.record };
+      },
+      ...options,
+    });
+    const records = new Map([...result.responses].map(([member, { record }]) => [member, record]));
+    return {
+      ...result,
+      ...findNewestRecord(records, { network: result.network, verifier: this.#verifier }),
+    };
   }
 
   /**
@@ -161,22 +166,28 @@ export class RegisterClient {
   ): Promise<WrittenRegister> {
     const { group } = this.#committee.transport.network;
     const client = signer.publicKey;
-    let params: PrepareParams = { isGuess: true, base: this.#lastRecords.get(name), rivals: [] };
+    // A guessed timestamp would save this query. But anybody can complete a proposal, so the value could appear twice.
+    let params: PrepareParams = { base: (await this.#query(name)).record, rivals: [], floor: 0 };
     const consents = new Consents();
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
-      const { base, rivals } = params;
-      const n = (rivals[0]?.at.n ?? base?.at.n ?? 0) + 1;
+      const { base, rivals, floor } = params;
+      const n = Math.max(floor, rivals[0]?.at.n ?? base?.at.n ?? 0) + 1;
       const proposal = signProposal({ group, name, at: { n, client }, value }, signer);
-      const outcome = await this.#prepare(proposal, params, consents);
-      if ("consents" in outcome) return this.#completeWrite({ ...proposal, ...outcome });
-      params = await this.#recoverFromRefusal(outcome, params, proposal, consents);
+      try {
+        const outcome = await this.#prepare(proposal, params, consents);
+        if ("consents" in outcome) return await this.#completeWrite({ ...proposal, ...outcome });
+        const next = await this.#recoverFromRefusal(outcome, params, proposal, consents);
+        params = { ...next, floor };
+      } catch (error) {
+        params = { ...params, floor: timestampFloor(this.#committee.transport.network) };
+        if (!hasCode(error, "TIMESTAMP_TOO_LOW") || n > params.floor) throw error;
+      }
     }
     throw new CodedError("REGISTER_CONTENDED", `others keep writing ${name}; try again`);
   }
 
   async #completeWrite(record: RegisterRecord): Promise<WrittenRegister> {
     const stored = await this.#store(record);
-    this.#remember(record);
     return { record, stored };
   }
 
@@ -191,30 +202,38 @@ export class RegisterClient {
 
   /**
    * Requests a quorum's consent to a proposal. Returns the consents, or the records and proposals that block it. A
-   * refusal without a valid reason does not count as a response.
+   * refusal without proof does not count as a response.
    */
   async #prepare(
     proposal: Proposal,
-    params: PrepareParams,
+    { base, rivals, floor }: PrepareParams,
     consents: Consents,
   ): Promise<Consented | Refused> {
     const verifyConsent = statementVerifier("register-consent", proposal.id, this.#verifier);
     const verifyRefusal = responseVerifier(registerStateShape, this.#verifier);
-    const reasons = new RefusalReasons(proposal, params.base?.at ?? zeroTimestamp);
-    const { network, responses } = await this.#committee.request({
-      request: (tag) => ({ ...tag, kind: "prepare", proposal, ...params }),
-      verify: (reply, context, wire): Uint8Array | "refused" | undefined => {
-        if (reply.body === undefined) return verifyConsent(reply, context, wire);
-        const stored = verifyRefusal(reply, context, wire);
-        const trust = { network: context.network, verifier: this.#verifier };
-        return stored !== undefined && reasons.accept(stored, trust) ? "refused" : undefined;
-      },
-    });
+    const reasons = new RefusalReasons(proposal, { baseTime: base?.at ?? zeroTimestamp, floor });
+    const result = await this.#committee
+      .request({
+        request: (tag) => ({ ...tag, kind: "prepare", proposal, isGuess: false, base, rivals }),
+        verify: (reply, context, wire): Uint8Array | "refused" | undefined => {
+          if (reply.body === undefined) return verifyConsent(reply, context, wire);
+          const stored = verifyRefusal(reply, context, wire);
+          const trust = { network: context.network, verifier: this.#verifier };
+          return stored && reasons.accept(reply.author, stored, trust) ? "refused" : undefined;
+        },
+      })
+      .catch((error: unknown) => {
+        if (hasCode(error, "NO_QUORUM") && reasons.isVouchedFor) return undefined;
+        throw error;
+      });
+    const refused = { record: reasons.record, open: reasons.open, hasConsents: false };
+    if (result === undefined) return refused;
+    const { network, responses } = result;
     const votes = consents.votesFor(proposal, network);
     for (const [member, response] of responses)
       if (response !== "refused") votes.set(member, response);
     if (votes.size >= network.quorum) return { consents: buildCertificate(network, votes) };
-    return { record: reasons.record, open: reasons.open, hasConsents: votes.size > 0 };
+    return { ...refused, hasConsents: votes.size > 0 };
   }
 
   /**
@@ -226,17 +245,17 @@ export class RegisterClient {
     previous: PrepareParams,
     proposal: Proposal,
     consents: Consents,
-  ): Promise<PrepareParams> {
+  ): Promise<Omit<PrepareParams, "floor">> {
     const base = record ?? previous.base;
     const blocking = open
       .filter(({ at }) => isLater(at, base?.at ?? zeroTimestamp))
       .sort((a, b) => b.at.n - a.at.n);
     const [first] = blocking;
-    if (first === undefined) return { isGuess: false, base, rivals: [] };
-    const outcome = await this.#prepare(first, { isGuess: false, base, rivals: [] }, consents);
+    if (first === undefined) return { base, rivals: [] };
+    const outcome = await this.#prepare(first, { ...previous, base, rivals: [] }, consents);
     if ("consents" in outcome) {
       const { record: finished } = await this.#completeWrite({ ...first, ...outcome });
-      return { isGuess: false, base: finished, rivals: [] };
+      return { base: finished, rivals: [] };
     }
     // Several clients are writing the name with this key at once. One of them continues, and the others wait for it.
     const rivalProposals = [proposal, ...blocking, ...outcome.open].filter(
@@ -247,9 +266,9 @@ export class RegisterClient {
     if (!isFirst) await pause(transport, sameKeyWaitMs + transport.below(sameKeyWaitMs));
     const current = (await this.read(first.name)).record;
     if (current !== undefined && !isLater(first.at, current.at))
-      return { isGuess: false, base: current, rivals: [] };
+      return { base: current, rivals: [] };
     const other = rivalProposals.find(({ id }) => id !== first.id);
-    return { isGuess: false, base: current, rivals: other === undefined ? [] : [first, other] };
+    return { base: current, rivals: other === undefined ? [] : [first, other] };
   }
 
   /**
@@ -262,13 +281,14 @@ export class RegisterClient {
   ): AsyncGenerator<RegisterRecord> {
     if (!isRegisterPrefix(prefix)) return;
     /** Servers that returned forged records. Their responses no longer count, or the listing might never end. */
-    const faultyServers = new Set<number>();
+    const faultyServers = new Set<string>();
     for (let after = "", listed = 0; listed < namesMax; ) {
       const { network, responses } = await this.#browse({ prefix, after }, faultyServers);
       const { until, names } = mergePages(responses);
       for (const [, records] of names) {
         const { record } = findNewestRecord(records, { network, verifier: this.#verifier });
-        for (const member of forgingServers(records, record)) faultyServers.add(member);
+        for (const member of forgingServers(records, record))
+          faultyServers.add(`${network.epoch} ${member}`);
         if (record?.value !== undefined) yield record;
       }
       if (until === undefined) return;
@@ -279,13 +299,14 @@ export class RegisterClient {
 
   #browse(
     range: { readonly prefix: string; readonly after: string },
-    faultyServers: ReadonlySet<number>,
+    faultyServers: ReadonlySet<string>,
   ): Promise<QuorumResponses<Page<RegisterRecord>>> {
     const verifyPage = responseVerifier(pageShape(storedRecordShape), this.#verifier);
     return this.#committee.request({
       request: (tag) => ({ ...tag, kind: "browse", ...range }),
       verify: (reply, context, wire) => {
-        const page = faultyServers.has(reply.author) ? undefined : verifyPage(reply, context, wire);
+        const isFaulty = faultyServers.has(`${context.network.epoch} ${reply.author}`);
+        const page = isFaulty ? undefined : verifyPage(reply, context, wire);
         return page !== undefined && isNextPage(page, reply, range) ? page : undefined;
       },
     });
@@ -297,15 +318,13 @@ export class RegisterClient {
       request: (tag) => ({ ...tag, kind: "past", name }),
       verify: responseVerifier(pageShape(storedRecordShape), this.#verifier),
     });
-    const recordsById = new Map(
-      [...responses.values()].flatMap(({ items }) =>
-        items.map((record) => [record.id, record] as const),
-      ),
-    );
     const trust = { network, verifier: this.#verifier };
-    return [...recordsById.values()]
-      .filter((record) => record.name === name && isValidRecord(trust, record))
-      .sort((a, b) => (supersedes(a, b) ? -1 : 1));
+    const valid = new Map<Digest, RegisterRecord>();
+    for (const { items } of responses.values())
+      for (const record of items.slice(0, limits.registerPastMax + 1))
+        if (record.name === name && !valid.has(record.id) && isValidRecord(trust, record))
+          valid.set(record.id, record);
+    return [...valid.values()].sort((a, b) => (supersedes(a, b) ? -1 : 1));
   }
 
   /** Yields the current record of a register, and then each new record that it reads, forever. */
@@ -318,11 +337,6 @@ export class RegisterClient {
       if (next.record?.id !== known) yield next.record;
       record = next.record;
     }
-  }
-
-  #remember(record: RegisterRecord): void {
-    this.#lastRecords.delete(record.name);
-    this.#lastRecords.set(record.name, record);
   }
 }
 
@@ -355,44 +369,6 @@ class Consents {
     const votes = this.#votes.get(key) ?? new Map<number, Uint8Array>();
     this.#votes.set(key, votes);
     return votes;
-  }
-}
-
-/**
- * Collects the valid reasons for refusing a proposal: verified records and open proposals that are new to the client.
- */
-class RefusalReasons {
-  readonly #proposal: Proposal;
-  readonly #baseTime: Timestamp;
-  /** The latest record that a server returned. */
-  record: RegisterRecord | undefined;
-  /** Earlier proposals of the same client. Bound: one per writer that refuses the request. */
-  readonly open: Proposal[] = [];
-
-  constructor(proposal: Proposal, baseTime: Timestamp) {
-    this.#proposal = proposal;
-    this.#baseTime = baseTime;
-  }
-
-  /** Whether a server's response contains a valid reason. If so, the reason is recorded. */
-  accept({ record, open }: RegisterState, trust: Parameters<typeof isValidRecord>[0]): boolean {
-    const { name, group, at } = this.#proposal;
-    const isNewer = (proposal: Proposal): boolean =>
-      proposal.name === name && proposal.group === group && isLater(proposal.at, this.#baseTime);
-    const isRecord = record !== undefined && isNewer(record) && this.#isValid(record, trust);
-    if (isRecord && isLater(record.at, this.record?.at ?? this.#baseTime)) this.record = record;
-    const isOpen =
-      open !== undefined &&
-      isNewer(open) &&
-      open.at.client === at.client &&
-      isSignedFor(group, open, trust.verifier);
-    if (isOpen) this.open.push(open);
-    return isRecord || isOpen;
-  }
-
-  #isValid(record: RegisterRecord, trust: Parameters<typeof isValidRecord>[0]): boolean {
-    const isKnown = this.record !== undefined && isSameCopy(this.record, record);
-    return isKnown || isValidRecord(trust, record);
   }
 }
 

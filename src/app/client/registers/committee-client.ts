@@ -1,4 +1,4 @@
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { CodedError, type Digest, hasCode } from "../../../core/base/index.ts";
 import { read, type Shape } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
@@ -108,12 +108,14 @@ export class CommitteeClient {
     const request = spec.request({ epoch: network.epoch, nonce });
     const wire = encodeRequest(request);
     const isLong = request.kind === "browse" || request.kind === "past";
+    let tooLow = 0;
     return callQuorum<T>({
       system: quorumSystemFor(network),
       order: this.#order(network),
       forAllMs: isForAll ? this.#graceMs : undefined,
       timeoutMs: this.#timeoutMs + waitMs,
-      hedgeMs: hedgeMs + waitMs,
+      // A long poll soon goes to all writers, since one of a quorum could hide a change.
+      hedgeMs,
       request: async (member, options) => {
         const server = network.writers[member];
         if (server === undefined) throw new CodedError("INTERNAL", `there is no writer ${member}`);
@@ -136,8 +138,12 @@ export class CommitteeClient {
         return verified;
       },
       schedule: (ms, run) => this.transport.later(ms, run),
-      isFinal: (error) => error instanceof EpochOver,
-      onLate: (member) => this.#rememberLate(network, member),
+      isFinal: (error) =>
+        error instanceof EpochOver ||
+        (hasCode(error, "TIMESTAMP_TOO_LOW") && ++tooLow > network.faults.f),
+      onLate: (member) => {
+        if (waitMs === 0) this.#rememberLate(network, member);
+      },
     });
   }
 

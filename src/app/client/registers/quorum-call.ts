@@ -72,6 +72,8 @@ const memberName = (member: number): string => `writer ${member}`;
 /** Returns the code that all refusals share if it explains the cause, else NO_QUORUM. */
 function commonCode(errors: readonly unknown[]): string {
   const codes = new Set(errors.map(codeOf));
+  // One server's word is enough to try again with a later timestamp.
+  if (codes.has("TIMESTAMP_TOO_LOW")) return "TIMESTAMP_TOO_LOW";
   const [only] = codes;
   const isSpecific = codes.size === 1 && typeof only === "string" && specificCodes.has(only);
   return isSpecific ? only : "NO_QUORUM";

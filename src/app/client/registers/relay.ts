@@ -34,8 +34,11 @@ export async function readThroughRelay(
     signal === undefined ? {} : { signal },
   );
   if (wire === undefined) return fail("MALFORMED_PROOF", 'the response has no "reading" field');
-  const verified = await verifyAcrossEpochs(trust, server, () =>
-    verifyReading(trust, { name, nonce }, wire),
+  const verified = await verifyAcrossEpochs(
+    trust,
+    server,
+    () => verifyReading(trust, { name, nonce }, wire),
+    signal,
   );
   return verified.ok ? ok({ record: verified.value, by: verified.value?.at.client }) : verified;
 }

@@ -12,10 +12,11 @@ export {
   agreedRefusal,
   findRefusal,
   requestAny,
+  requestEach,
   requestQuorum,
   sortByResponsiveness,
 } from "./read/any-server.ts";
-export { ContentClient, locateContent, poolOf } from "./read/content-client.ts";
+export { locateContent, poolOf } from "./read/content-client.ts";
 export { fetchBulk, mediumBytesMax } from "./read/fetch-bulk.ts";
 export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { fetchWhole } from "./read/fetch-whole.ts";
@@ -24,6 +25,7 @@ export { isLocalIoError, withPath } from "./read/local-io.ts";
 export { AbsentError, internalsOf, MirrorClient } from "./read/mirror-client.ts";
 export { isNewNetwork, newestHeadIfAny } from "./read/new-network.ts";
 export { PathOrder } from "./read/path-order.ts";
+export { rememberSlow } from "./read/server-memory.ts";
 export {
   invalidResponse,
   type Lie,
@@ -64,6 +66,7 @@ export {
   type MarkStore,
   StaleError,
 } from "./trust/high-water.ts";
+export { fetchKeptWriters } from "./trust/kept-writers.ts";
 export { LocalHostFiles } from "./trust/local-host.ts";
 export { advanceByAll, fetchNewestBase, type ProvenBase, proveBase } from "./trust/newest-base.ts";
 export { fetchSkips } from "./trust/skips.ts";

@@ -10,6 +10,7 @@ import {
   pushHopsEndpoint,
   refoundEndpoint,
   refoundingBaseEndpoint,
+  refoundingKeysEndpoint,
   reportReadyEndpoint,
   snapshotOfferEndpoint,
   snapshotPieceEndpoint,
@@ -116,6 +117,11 @@ function refoundingRoutes(server: FastifyInstance, current: () => EpochServices)
       .header("cache-control", "no-store")
       .type("application/cbor")
       .send(Buffer.from(base));
+  });
+  server.post(refoundingKeysEndpoint.route, { bodyLimit: 256 }, async (request, reply) => {
+    const offer = await current().refounding.offerKeys(bodyOf(request));
+    if (!offer.ok) return sendResult(reply, offer);
+    return reply.type("application/cbor").send(Buffer.from(offer.value));
   });
   const options = { bodyLimit: 2 * limits.hopBytesMax };
   server.post(refoundEndpoint.route, options, async (request, reply) =>

@@ -8,9 +8,23 @@ import {
   type Result,
 } from "../../../core/base/index.ts";
 import { bytes, encode, fields, read, type Shape, text } from "../../../core/codec/index.ts";
-import { epochOf, lineageOf, type Network } from "../../../core/committee/index.ts";
+import {
+  epochOf,
+  joinRequestValue,
+  lineageOf,
+  type Network,
+  signJoinRequest,
+} from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
-import { encodeBase, isAliveAfter, readRefounding, verifyHop } from "../../../core/proof/index.ts";
+import {
+  encodeBase,
+  isAliveAfter,
+  isKeysRequestSigned,
+  readRefounding,
+  refoundingScope,
+  verifyHop,
+} from "../../../core/proof/index.ts";
+import type { LoadedKey } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { call, checkpointEndpoint, contestEndpoint } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
@@ -25,6 +39,7 @@ import {
 } from "../store/index.ts";
 import type { Heads, HopGate } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { freshKeys, hasEntered } from "./epoch-keys.ts";
 
 /** Interval at which hosts of a refounded network poll the committee that was declared lost, milliseconds. */
 const pollEveryMs = { firstEpoch: 10_000, later: 30_000 };
@@ -41,10 +56,12 @@ const contestShape: Shape<readonly [Uint8Array, string]> = (value, what) => {
 interface RefoundingDeps {
   readonly network: Network;
   readonly verifier: Verifier;
+  readonly nodeKey: LoadedKey;
+  readonly keysDirectory: string;
   readonly archive: Archive;
   readonly heads: Heads;
   readonly hops: HopGate;
-  readonly store: { readonly state: StateStore };
+  readonly store: { readonly state: StateStore; readonly awaitsSplit: boolean };
   readonly writer: Pick<WriterRole, "vitals"> | undefined;
   readonly log: Log;
   readonly fatal: (error: unknown) => void;
@@ -57,6 +74,8 @@ interface RefoundingDeps {
  */
 export class RefoundingService implements Service {
   readonly #deps: RefoundingDeps;
+  /** Administrators may ask at the same time, and the keys are created once. */
+  #offering: Promise<unknown> = Promise.resolve();
 
   constructor(deps: RefoundingDeps) {
     this.#deps = deps;
@@ -83,6 +102,35 @@ export class RefoundingService implements Service {
     const { archive, heads, network } = this.#deps;
     const last = heads.newest && archive.lastCommit(heads.newest);
     return last && encodeBase(network.epoch, last);
+  }
+
+  /**
+   * Returns the fresh keys and the addresses with which a refounding of the newest epoch can keep this writer. It signs
+   * with them under one document only. Error codes: NOT_ADMINISTRATOR, NOT_A_WRITER, CONFLICT.
+   */
+  async offerKeys(request: Uint8Array): Promise<Result<Uint8Array>> {
+    const { hops, verifier, nodeKey, keysDirectory, store } = this.#deps;
+    const network = hops.newest;
+    const { group, epoch } = network;
+    if (!isKeysRequestSigned({ network, verifier }, request))
+      return fail(
+        "NOT_ADMINISTRATOR",
+        `no administrator has signed this request for epoch ${epoch}`,
+      );
+    const self = network.writers.find((writer) => writer.nodeKey === nodeKey.publicKey);
+    if (self === undefined) return fail("NOT_A_WRITER", `this host is no writer of epoch ${epoch}`);
+    if (await hasEntered(keysDirectory, { group, epoch: epoch + 1 }))
+      return fail("CONFLICT", `this writer has signed in another epoch ${epoch + 1}`);
+    if (store.awaitsSplit) return fail("CONFLICT", "this writer has signed a split");
+    const scope = refoundingScope(network);
+    const creating = this.#offering.then(() =>
+      freshKeys(keysDirectory, { group: scope, epoch: epoch + 1 }),
+    );
+    this.#offering = creating.catch(() => undefined);
+    const { block, cosign } = await creating;
+    const member = { ...self, blockKey: block.publicKey, cosignKey: cosign.publicKey };
+    const signers = { node: nodeKey.signer, block: block.signer, cosign: cosign.signer };
+    return ok(encode(joinRequestValue(signJoinRequest(scope, member, signers))));
   }
 
   /**

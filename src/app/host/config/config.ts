@@ -42,6 +42,28 @@ export const schema = v.strictObject({
   role: v.picklist(["writer", "reader"]),
   /** Links between writers. */
   net: v.optional(v.strictObject({ listen: v.optional(endpoint, "127.0.0.1:26656") }), {}),
+  /** Addresses of writers that have moved. On this host, they take precedence over those in the committee. */
+  peer: v.optional(
+    v.pipe(
+      v.array(
+        v.strictObject({
+          /** The writer's name in the committee. */
+          name: v.string(),
+          /** `host:port` of its links. */
+          address: v.exactOptional(endpoint),
+          /** Base URL of its HTTP service. */
+          http: v.exactOptional(
+            v.pipe(
+              publicUrl,
+              v.transform((text) => text.replace(/\/+$/, "")),
+            ),
+          ),
+        }),
+      ),
+      v.maxLength(limits.committeeWritersMax),
+    ),
+    [],
+  ),
   /** The public listener for content and the API. */
   http: v.optional(
     v.strictObject({

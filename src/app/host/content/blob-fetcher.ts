@@ -5,25 +5,25 @@ import { runInSlices } from "../../shared/async/index.ts";
 import {
   type Bandwidth,
   defaultTimeoutMs,
-  linkedAbort,
+  TrialSchedule,
   withBandwidth,
 } from "../../shared/http/index.ts";
-import { hostPolicy } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { AttemptLimit } from "./attempt-limit.ts";
 import { BulkContent } from "./bulk-content.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import {
   type BlobFetchOptions,
+  briefTimeouts,
   checkSize,
   dropUnneeded,
   failedRoundsMax,
   isAnyRequired,
   noBases,
+  patientTimeouts,
+  type SourceTimeouts,
 } from "./fetch-options.ts";
 import { FruitlessSources } from "./fruitless-sources.ts";
 import { missingBlobs } from "./missing-blobs.ts";
-import { SlowSourceBudget } from "./slow-source-budget.ts";
 import type { Attempts, FetcherDeps } from "./source-transfers.ts";
 import { SourceTransfers, swarmTimeoutMs } from "./source-transfers.ts";
 
@@ -32,18 +32,23 @@ const lastTryMs = 1500;
 
 /**
  * Only neighbours are tried, until this many consecutive rounds have each fetched less than a `share` of the missing
- * blobs.
+ * blobs, and for at most `roundsMax` rounds in all.
  */
-const lowProgress = { rounds: 2, share: 1 / 16 };
+const lowProgress = { rounds: 2, share: 1 / 16, roundsMax: 12 };
 const isLowProgress = (before: number, after: number): boolean =>
   before - after < lowProgress.share * before;
 const retryMs = { firstMs: 200, maxMs: 5000 };
 
-interface Round {
-  /** Consecutive rounds without progress before this one. */
-  readonly failedRounds: number;
-  readonly budget: SlowSourceBudget | undefined;
-  readonly failsFast: boolean;
+/** What the rounds of one fetch have achieved so far. */
+interface Rounds {
+  count: number;
+  /** Consecutive rounds that stored no blob, and that stored few. */
+  failed: number;
+  lowProgress: number;
+  /** Those of the former in which a source failed. Deltas may be the cause. */
+  faulty: number;
+  /** Whether the last round received anything. A source that has lied is used again only after one that did not. */
+  hasReceived: boolean;
 }
 
 /** Fetches blobs by digest from any source. It stores only bytes that match their digest. */
@@ -123,21 +128,18 @@ export class BlobFetcher {
       failsFast = false,
     }: BlobFetchOptions,
   ): Promise<void> {
-    let failedRounds = 0;
-    let lowProgressRounds = 0;
+    const rounds: Rounds = { count: 0, failed: 0, lowProgress: 0, faulty: 0, hasReceived: false };
     const backoff = new Backoff(retryMs);
     // The shortest delay is only for rounds that made progress.
     backoff.next();
-    // Only a hinted source has content that the others are about to get, so only then is it worth polling them.
-    const budget =
-      hint === undefined ? undefined : new SlowSourceBudget(this.#blobs, this.#sources);
-    const limit = new AttemptLimit({
-      sources: this.#sources,
-      isWanted,
-      isNeeded: (digest) => isNeeded(digest, "best-effort"),
-      onOverdue: () => this.#transfers.large.abortTransfersOf(changes),
-    });
-    const shared = { bases, changes, limit, isNeeded };
+    const shared = {
+      bases,
+      changes,
+      isNeeded,
+      trials: new TrialSchedule(),
+      liars: new Set<string>(),
+      unreliable: new Set<string>(),
+    };
     let missing = await this.#missing(wanted);
     if (update !== undefined && missing.size > 0) {
       await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
@@ -154,46 +156,58 @@ export class BlobFetcher {
     }
     while (missing.size > 0 && !isSwarmOnly && !this.isStopped && isWanted()) {
       const before = missing.size;
-      const sources = this.#order(hint, lowProgressRounds);
-      failedRounds = await this.#runRound({ ...shared, missing }, sources, {
-        failedRounds,
-        budget,
-        failsFast,
-      });
-      lowProgressRounds = isLowProgress(before, missing.size) ? lowProgressRounds + 1 : 0;
-      if (failedRounds === 0) backoff.reset();
-      if (missing.size === 0) return;
+      await this.#runRound({ ...shared, missing }, rounds, { hint, isWanted, failsFast });
+      rounds.count++;
+      rounds.lowProgress = isLowProgress(before, missing.size) ? rounds.lowProgress + 1 : 0;
+      if (rounds.failed === 0) backoff.reset();
+      if (missing.size === 0 || this.isStopped) return;
       await this.#sleep(backoff.next());
       // A publisher may have uploaded some of it in the meantime.
       missing = await this.#missing(missing);
     }
   }
 
-  /** Tries each source once. Returns the number of consecutive rounds without progress. */
+  /** Tries each source once. */
   async #runRound(
     shared: Attempts,
-    sources: readonly string[],
-    { failedRounds, budget, failsFast }: Round,
-  ): Promise<number> {
-    const { missing, isNeeded } = shared;
+    rounds: Rounds,
+    {
+      hint,
+      isWanted,
+      failsFast,
+    }: { hint: string | undefined; isWanted: () => boolean; failsFast: boolean },
+  ): Promise<void> {
+    const { missing, isNeeded, liars } = shared;
     await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
     const before = missing.size;
-    const attempts = failedRounds < failedRoundsMax ? shared : { ...shared, bases: noBases };
-    const coversAllSources = this.#sources().every((source) => sources.includes(source));
-    const { unresponsive, failed } = await this.#fetchWithShortTimeout(sources, attempts);
-    const mayGiveUp =
-      coversAllSources && (failsFast || this.#isOutage?.(failed, failedRounds) !== true);
-    if (mayGiveUp && this.#transfers.fruitless.excuses(failed, this.#sources()))
-      await this.#tryOnceMore(failed, shared);
-    // Slow sources get the long timeout only when no other source is left.
-    const isLastResort = coversAllSources && isLowProgress(before, missing.size);
-    const slow = isLastResort ? unresponsive : [];
+    if (before === 0) return;
+    const isRequired = await runInSlices(isAnyRequired(missing, isNeeded));
+    const timeoutsFor = (source: string): SourceTimeouts =>
+      isRequired ? patientTimeouts : this.#bestEffortTimeouts(source);
+    const sources = this.#order(hint, rounds).filter(
+      (source) => !(rounds.hasReceived && liars.has(source)),
+    );
+    const attempts = rounds.faulty < failedRoundsMax ? shared : { ...shared, bases: noBases };
     const startedMs = performance.now();
-    const ranToEnd = await this.#fetchFromSlowSources(slow, attempts, budget);
-    if (missing.size < before) return 0;
-    if (!ranToEnd) return failedRounds;
-    if (mayGiveUp) await this.#giveUpIfDue(shared, { failed, rounds: failedRounds + 1, startedMs });
-    return failedRounds + 1;
+    const result = await this.#transfers.fetchFromAny(sources, attempts, { timeoutsFor, isWanted });
+    if (result === undefined) return;
+    const { failed, hasReceived } = result;
+    if (missing.size < before)
+      return void Object.assign(rounds, { failed: 0, faulty: 0, hasReceived });
+    const hasTriedAll = this.#sources().every(
+      (source) => sources.includes(source) || liars.has(source),
+    );
+    const mayGiveUp =
+      hasTriedAll && (failsFast || this.#isOutage?.(failed, rounds.failed) !== true);
+    rounds.failed++;
+    rounds.faulty += Math.sign(failed.length);
+    rounds.hasReceived = hasReceived;
+    if (mayGiveUp) await this.#giveUpIfDue(shared, { failed, rounds: rounds.failed, startedMs });
+  }
+
+  #bestEffortTimeouts(source: string): SourceTimeouts {
+    const isExcused = this.#transfers.fruitless.excuses([source], this.#sources());
+    return briefTimeouts(isExcused ? lastTryMs : defaultTimeoutMs);
   }
 
   /** No source that responds has the rest. Gives up best-effort content once those that failed have had their time. */
@@ -201,81 +215,15 @@ export class BlobFetcher {
     { missing, isNeeded }: Attempts,
     { failed, rounds, startedMs }: { failed: readonly string[]; rounds: number; startedMs: number },
   ): Promise<void> {
-    if (failed.length === 0 || rounds >= failedRoundsMax)
+    const { fruitless } = this.#transfers;
+    if (
+      failed.length === 0 ||
+      rounds >= failedRoundsMax ||
+      fruitless.excuses(failed, this.#sources())
+    )
       await runInSlices(dropUnneeded(missing, isNeeded, "required"));
     if (rounds === failedRoundsMax || performance.now() - startedMs >= defaultTimeoutMs)
-      this.#transfers.fruitless.add(failed);
-  }
-
-  /** Gives up best-effort content, unless one of these sources has recovered during its backoff and supplies a blob. */
-  async #tryOnceMore(sources: readonly string[], attempts: Attempts): Promise<void> {
-    const { missing, isNeeded } = attempts;
-    const before = missing.size;
-    const required = new Map(missing);
-    await runInSlices(dropUnneeded(required, isNeeded, "required"));
-    if (required.size === before) return;
-    for (const source of sources) {
-      await this.#transfers.attempt(source, {
-        ...attempts,
-        bases: noBases,
-        timeoutMs: lastTryMs,
-        isStrict: true,
-      });
-      if (missing.size < before || this.isStopped) return;
-    }
-    for (const digest of missing.keys()) if (!required.has(digest)) missing.delete(digest);
-  }
-
-  /** Tries the sources in order with a short timeout. Returns those that failed, and those of them in backoff. */
-  async #fetchWithShortTimeout(
-    sources: readonly string[],
-    attempts: Attempts,
-  ): Promise<{ readonly unresponsive: readonly string[]; readonly failed: readonly string[] }> {
-    const unresponsive: string[] = [];
-    const failed: string[] = [];
-    for (const source of sources) {
-      if (attempts.missing.size === 0 || this.isStopped) return { unresponsive, failed: sources };
-      const request = {
-        ...attempts,
-        timeoutMs: hostPolicy.firstTry.timeoutMs,
-        isStrict: this.#transfers.dropsSlowSources,
-      };
-      if (
-        !this.#transfers.ranking.isAvoided(source) &&
-        (await this.#transfers.attempt(source, request))
-      )
-        continue;
-      failed.push(source);
-      // Checked now, because a first backoff delay may expire before the round ends.
-      if (this.#transfers.ranking.isAvoided(source)) unresponsive.push(source);
-    }
-    return { unresponsive, failed };
-  }
-
-  /**
-   * Tries slow sources with a long timeout. Returns false if an attempt was aborted because the content appeared
-   * elsewhere.
-   */
-  async #fetchFromSlowSources(
-    sources: readonly string[],
-    attempts: Attempts,
-    budget: SlowSourceBudget | undefined,
-  ): Promise<boolean> {
-    const { missing } = attempts;
-    for (const source of budget?.order(sources) ?? sources) {
-      if (missing.size === 0 || this.isStopped) break;
-      const { signal, abort, end } = linkedAbort(this.#stop.signal);
-      if (this.#transfers.dropsSlowSources)
-        budget?.untilExhausted(source, missing, signal).then(abort, abort);
-      try {
-        await this.#transfers.attempt(source, { ...attempts, timeoutMs: defaultTimeoutMs, signal });
-        if (signal.aborted) return false;
-      } finally {
-        abort();
-        end();
-      }
-    }
-    return true;
+      fruitless.add(failed);
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {
@@ -285,11 +233,18 @@ export class BlobFetcher {
   }
 
   /** The sources to try, in order. The first rounds use only neighbours, to spare the sources that every host knows. */
-  #order(hint: string | undefined, lowProgressRounds: number): readonly string[] {
+  #order(hint: string | undefined, rounds: Rounds): readonly string[] {
     const neighbours = this.#transfers.swarm?.neighbours ?? [];
-    const useOnlyNeighbours = neighbours.length > 0 && lowProgressRounds < lowProgress.rounds;
+    const useOnlyNeighbours =
+      neighbours.length > 0 &&
+      rounds.lowProgress < lowProgress.rounds &&
+      rounds.count < lowProgress.roundsMax;
     const others = useOnlyNeighbours ? [] : this.#random.shuffled(this.#sources());
-    return [...new Set([...(hint === undefined ? [] : [hint]), ...neighbours, ...others])];
+    const { ranking } = this.#transfers;
+    const usable = useOnlyNeighbours
+      ? neighbours.filter((one) => !ranking.isAvoided(one))
+      : neighbours;
+    return [...new Set([hint ?? [], ranking.order([...usable, ...others])].flat())];
   }
 
   #sleep(ms: number): Promise<void> {

@@ -89,23 +89,27 @@ export class BulkContent {
     if (group.size > 0) yield group;
   }
 
-  /** Waits for room among the requests to a source. While another source may be faster, only for the idle timeout. */
+  /** Waits for room among the requests to a source. That time counts against the source. */
   async #fetchInTurn(
     source: string,
     group: ReadonlySet<Digest>,
     request: BulkFetch,
   ): Promise<void> {
-    const { missing, isStrict, timeoutMs, signal } = request;
+    const { missing, signal, progress } = request;
     const bytes = [...group].reduce((sum, digest) => sum + (missing.get(digest) ?? 0), 0);
     if (bytes <= bufferedBytes.free) return this.#fetchGroup(source, group, request);
-    const wait = { signal, timeoutMs: isStrict === true ? timeoutMs : undefined };
+    let onTurn = (): void => undefined;
+    void progress?.waitFor(new Promise<void>((resolve) => (onTurn = resolve)));
     const fetch = (): Promise<void> => {
+      onTurn();
       const lacking = [...group].filter(
         (digest) => missing.has(digest) && !this.#dropIfStored(digest, missing),
       );
       return this.#fetchGroup(source, new Set(lacking), request);
     };
-    await this.#queue.run(source, Math.min(bytes, storeBatchBytes), fetch, wait);
+    await this.#queue
+      .run(source, Math.min(bytes, storeBatchBytes), fetch, { signal })
+      .finally(onTurn);
   }
 
   /** A local copy or the fetch for another update may have supplied a blob since the round began. */
@@ -118,18 +122,16 @@ export class BulkContent {
   async #fetchGroup(
     source: string,
     digests: ReadonlySet<Digest>,
-    { missing, timeoutMs, isStrict = false, signal }: BulkFetch,
+    { missing, ...timeouts }: BulkFetch,
   ): Promise<void> {
     const { ranking, ssrfGuard, onBytes } = this.#deps;
-    const attempt = { isSmall: true, isRetry: !isStrict, firstTryMs: timeoutMs };
     const [first] = digests;
     const buffered = { bytes: 0 };
     if (first === undefined) return;
     this.#buffered.set(first, buffered);
     const transfer = {
-      ...ranking.limitsFor(source, attempt),
-      ...(signal && { signal }),
-      timeoutMs,
+      ...timeouts,
+      meter: ranking.meterOf(source),
       ssrfGuard,
       onBytes: (count: number): void => {
         buffered.bytes += count;

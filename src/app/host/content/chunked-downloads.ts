@@ -6,14 +6,13 @@ import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
 import { call, chunksEndpoint, partRoute, urlAt } from "../../shared/api/index.ts";
 import { ChunkSums } from "../../shared/chunk-sums/index.ts";
 import {
-  defaultTimeoutMs,
   freeBuffer,
   getPieces,
-  minBytesPerMs,
+  longResponse,
   ServerError,
   type SsrfGuard,
 } from "../../shared/http/index.ts";
-import { isLocalFault, minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
+import { isLocalFault, type SourceTimeouts } from "./fetch-options.ts";
 import { type BlobPart, type ChunkedBlob, partsOf } from "./pieces.ts";
 
 const chunkBytes = limits.blobChunkBytes;
@@ -207,13 +206,7 @@ export class ChunkedDownloads {
     const [from, to] = missing;
     const { digest } = blob;
     const url = urlAt(source, partRoute, { digest, start: from, end: to });
-    const deadlineMs = timeouts.timeoutMs + defaultTimeoutMs + (to - from) / minBytesPerMs;
-    const options = {
-      ...timeouts,
-      deadlineMs,
-      minimumRate: minimumRateFor(timeouts, "short"),
-      ssrfGuard: this.#ssrfGuard,
-    };
+    const options = { ...longResponse, ...timeouts, ssrfGuard: this.#ssrfGuard };
     const pieces = await getPieces(url, to - from, options);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     if (bytes !== to - from || !download.matches(from, ...pieces))

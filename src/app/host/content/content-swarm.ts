@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { Backoff, type Digest, Prng } from "../../../core/base/index.ts";
 import { rarestFirst } from "../../../core/broadcast/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
+import { linkedAbort } from "../../shared/http/index.ts";
 import { SourceRanking, swarmPolicy } from "../../shared/transfer/index.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import { LinkLoad } from "./link-load.ts";
@@ -14,7 +15,6 @@ import {
   shareOf,
   weightOf,
 } from "./pieces.ts";
-import { runTransfers } from "./run-transfers.ts";
 import { TakenPieces } from "./taken-pieces.ts";
 
 /** Bytes requested from one source in one round. */
@@ -55,6 +55,8 @@ export interface SwarmJob {
   ) => Promise<boolean>;
   /** Fetches a part of a large blob. Returns false if the source failed. */
   readonly fetchPart: (source: string, part: BlobPart, signal: AbortSignal) => Promise<boolean>;
+  /** Whether another source has proved much faster. Such a source is used only if the others offer little. */
+  readonly isSlow?: (source: string) => boolean;
   readonly isOver: () => boolean;
   /** If true, it runs only while the link has room beside other fetches. */
   readonly isOptional?: boolean | undefined;
@@ -72,11 +74,6 @@ interface Run extends SwarmJob {
   readonly rounds: Set<Promise<void>>;
   /** Source → the last round in which it failed. Bound: the neighbours and writers. */
   readonly failedInRound: Map<string, number>;
-  /**
-   * Sources that were aborted for being far slower than others. Such a source is used again only if the faster ones
-   * offer little, so it is not aborted a second time. Bound: the neighbours and writers.
-   */
-  readonly outpaced: Set<string>;
 }
 
 /**
@@ -112,10 +109,9 @@ export class ContentSwarm {
     taken.users++;
     const rounds = new Set<Promise<void>>();
     try {
-      const sources = { failedInRound: new Map(), outpaced: new Set<string>() };
       taken.sources ??= new Set([...this.#sources.neighbours(), ...this.#sources.writers()]).size;
       const pieces = joinParts(job.pieces, taken.sources);
-      await this.#runRounds({ ...job, ...sources, pieces, changes, taken, rounds });
+      await this.#runRounds({ ...job, failedInRound: new Map(), pieces, changes, taken, rounds });
       await Promise.all(rounds);
     } finally {
       await Promise.allSettled(rounds);
@@ -155,9 +151,9 @@ export class ContentSwarm {
 
   /** Starts the transfers of a round, and resolves when the next round may start. */
   async #startRound(run: Run, wanted: readonly MissingPiece[], round: number): Promise<void> {
-    const { changes, rounds, outpaced, failedInRound } = run;
+    const { changes, rounds, isSlow, failedInRound } = run;
     const isSuspect = (source: string): boolean =>
-      outpaced.has(source) ||
+      isSlow?.(source) === true ||
       round - (failedInRound.get(source) ?? Number.NEGATIVE_INFINITY) <= suspectRounds;
     const share = shareOf(run.pieces);
     this.load.rounds++;
@@ -187,32 +183,29 @@ export class ContentSwarm {
     run: Run,
     round: number,
   ): Promise<void> {
-    const { taken, outpaced, failedInRound } = run;
-    const transfers = Array.from(plan, ([source, indexes]) => {
+    const { taken, failedInRound } = run;
+    const { signal, abort, end } = linkedAbort(run.signal);
+    const transfers = Array.from(plan, async ([source, indexes]) => {
       const pieces = indexes.map((piece) => run.pieces[piece] as Piece);
-      const fetch = async (signal: AbortSignal): Promise<boolean> => {
-        taken.begin(indexes);
-        try {
-          const succeeded = await this.#fetchFrom(source, pieces, { ...run, signal });
-          if (succeeded) failedInRound.delete(source);
-          else failedInRound.set(source, round);
-          if (!succeeded && signal.aborted) outpaced.add(source);
-          return succeeded;
-        } finally {
-          const digests = pieces.map(({ digest }) => digest);
-          taken.end(
-            indexes,
-            digests.filter((digest) => !run.missing.has(digest)),
-          );
-        }
-      };
-      return {
-        weight: pieces.reduce((sum, piece) => sum + Math.max(piece.size, weightOf(piece)), 0),
-        isExempt: outpaced.has(source),
-        run: fetch,
-      };
+      taken.begin(indexes);
+      try {
+        if (await this.#fetchFrom(source, pieces, { ...run, signal })) failedInRound.delete(source);
+        else failedInRound.set(source, round);
+      } finally {
+        const stored = pieces
+          .map(({ digest }) => digest)
+          .filter((digest) => !run.missing.has(digest));
+        taken.end(indexes, stored);
+      }
     });
-    await runTransfers(transfers, run.signal);
+    try {
+      await Promise.all(transfers);
+    } finally {
+      // After an error, the others still run.
+      abort();
+      await Promise.allSettled(transfers);
+      end();
+    }
   }
 
   /** Returns the missing pieces, and completes large blobs of which all parts have arrived. */

@@ -26,13 +26,15 @@ import {
   totalLength,
 } from "../../shared/delta/index.ts";
 import {
+  discardBody,
   enforceMinimumRate,
   isTooSlow,
   type MinimumRate,
+  minBytesPerMs,
   type SsrfGuard,
 } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
+import { isAbsentAtSource, type SourceTimeouts } from "./fetch-options.ts";
 import { putSpliced } from "./splice-blob.ts";
 
 interface DeltaDownloadOptions {
@@ -55,8 +57,8 @@ export class DeltaDownload {
 
   /**
    * Fetches only the delta against a stored blob. Returns false if they share nothing, or if the source's checksums
-   * were wrong. Rejects if the source has no checksums: it does not have the blob yet, and a request for the whole blob
-   * could succeed a moment later and transfer all of it.
+   * were wrong. Rejects if the source lacks the blob: a request for the whole blob could succeed a moment later, and
+   * transfer all of it.
    *
    * A delta of more than `changedMax` bytes is fetched only if its copies halve what a comparison from both ends leaves.
    * It must arrive as soon as `changedMax` bytes at the minimum rate, so a slow source causes no longer delay.
@@ -67,13 +69,19 @@ export class DeltaDownload {
     {
       base,
       changedMax = blob.size - 1,
+      onWrong,
       ...timeouts
-    }: { readonly base: Digest; readonly changedMax?: number } & SourceTimeouts,
+    }: {
+      readonly base: Digest;
+      readonly changedMax?: number;
+      /** Called if the delta has arrived, and does not yield the blob. */
+      readonly onWrong?: () => void;
+    } & SourceTimeouts,
   ): Promise<boolean> {
-    const { blobs, signal, ssrfGuard } = this.#options;
+    const { blobs, log, signal, ssrfGuard } = this.#options;
     const { digest, size } = blob;
     const options = { signal, ...timeouts, ssrfGuard };
-    const sums = await call(source, sumsEndpoint, { digest }, options);
+    const sums = await fetchSums(source, digest, options);
     const baseSize = blobs.size(base);
     if (sums?.size !== size || baseSize === undefined) return false;
     const compared = { server: source, digest, sums, base, baseSize };
@@ -85,12 +93,18 @@ export class DeltaDownload {
     const { splice, overlapBytes } = found;
     const changed = size - splice.prefix - splice.suffix - totalLength(splice.copies ?? []);
     if (changed === size || changed > Math.max(changedMax, (size - overlapBytes) / 2)) return false;
-    const { bytesPerMs, lagMs } = minimumRateFor(timeouts, "large");
-    const rate = { bytesPerMs: bytesPerMs * Math.max(1, changed / changedMax), lagMs };
+    const { minimumRate } = timeouts;
+    const rate =
+      changed > changedMax
+        ? { ...minimumRate, bytesPerMs: (minBytesPerMs * changed) / changedMax }
+        : minimumRate;
     return this.#apply(source, { ...blob, splice, changed }, { rate, options }).catch(
       (error: unknown) => {
         if (changed > changedMax && isTooSlow(error)) return false;
-        throw error;
+        if (!(error instanceof BlobError)) throw error;
+        log.debug({ source, digest }, "content: the delta does not apply to the stored blob");
+        onWrong?.();
+        return false;
       },
     );
   }
@@ -104,7 +118,7 @@ export class DeltaDownload {
     }: Omit<PartialBlob, "offset"> & { readonly splice: Splice; readonly changed: number },
     { rate, options }: { readonly rate: MinimumRate; readonly options: RequestOptions },
   ): Promise<boolean> {
-    const { blobs, log, onBytes } = this.#options;
+    const { blobs, onBytes } = this.#options;
     const { digest, size, splice } = blob;
     const middle =
       changed > 0 ? await requestRest(source, digest, size, splice, options) : Readable.from([]);
@@ -116,14 +130,30 @@ export class DeltaDownload {
       );
       if (isStored) onBytes(source, changed);
       return isStored;
-    } catch (error) {
-      if (!(error instanceof BlobError)) throw error;
-      log.debug({ source, digest }, "content: the delta does not apply to the stored blob");
-      return false;
     } finally {
       middle.destroy();
     }
   }
+}
+
+/** Returns `undefined` if the source has the blob, but no checksums. */
+async function fetchSums(
+  source: string,
+  digest: Digest,
+  options: RequestOptions,
+): Promise<BlobSums | undefined> {
+  const request = (): Promise<BlobSums | undefined> =>
+    call(source, sumsEndpoint, { digest }, options);
+  const ignoreAbsent = (error: unknown): undefined => {
+    if (!isAbsentAtSource(error)) throw error;
+  };
+  return request().catch(async (error: unknown) => {
+    ignoreAbsent(error);
+    discardBody(
+      (await callStreaming(source, blobRoute, { digest }, { ...options, method: "HEAD" })).body,
+    );
+    return request().catch(ignoreAbsent);
+  });
 }
 
 /** Compares a source's blob with a stored base: from both ends, and by content-defined chunks if much is left. */

@@ -3,7 +3,9 @@ import type { ChangeList } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { findingRenamedBases } from "../../shared/delta/index.ts";
 import {
+  type Attempt,
   defaultTimeoutMs,
+  lowestRate,
   type MinimumRate,
   minBytesPerMs,
   ServerError,
@@ -145,32 +147,25 @@ export function* findingBases(
   return bases;
 }
 
-/** How long to wait for a source. */
-export interface SourceTimeouts {
+/** How long to wait for a source, and the attempt that the request belongs to. */
+export interface SourceTimeouts extends Partial<Attempt> {
   /** Idle timeout, milliseconds. */
   readonly timeoutMs: number;
-  /**
-   * If true, the source may also lag behind the minimum rate by only `timeoutMs`, because another one may be faster.
-   */
-  readonly isStrict?: boolean;
-  /** Aborts the transfer. */
-  readonly signal?: AbortSignal;
+  /** The rate below which the transfer fails, although no other source is faster. */
+  readonly minimumRate: MinimumRate;
 }
 
-/** Minimum rate of a short response, which also has a deadline, bytes per millisecond. */
-const shortBytesPerMs = 1;
+/** For content that this host must have. */
+export const patientTimeouts: SourceTimeouts = {
+  timeoutMs: defaultTimeoutMs,
+  minimumRate: lowestRate,
+};
 
-/** Returns the minimum transfer rate that a source must sustain. */
-export function minimumRateFor(
-  { timeoutMs, isStrict = false }: SourceTimeouts,
-  kind: "large" | "short",
-): MinimumRate {
-  if (isStrict) return { bytesPerMs: minBytesPerMs, lagMs: timeoutMs };
-  return {
-    bytesPerMs: kind === "large" ? minBytesPerMs : shortBytesPerMs,
-    lagMs: defaultTimeoutMs,
-  };
-}
+/** For content that it can do without, or can get in another way. Up to four requests share the minimum rate. */
+export const briefTimeouts = (timeoutMs: number): SourceTimeouts => ({
+  timeoutMs,
+  minimumRate: { bytesPerMs: minBytesPerMs / 4, lagMs: defaultTimeoutMs },
+});
 
 /** Whether a transfer failed through no fault of its source, so that another source would not help. */
 export function isLocalFault(error: unknown): boolean {

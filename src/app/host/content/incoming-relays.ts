@@ -1,16 +1,20 @@
-import { BoundedSet, type Digest, limits, type Steps } from "../../../core/base/index.ts";
+import { BoundedSet, type Digest, type Steps } from "../../../core/base/index.ts";
 import type { ChangesRef } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { blobRoute, bulkBlobsRoute, callStreaming } from "../../shared/api/index.ts";
 import { Notifier, runInSlices } from "../../shared/async/index.ts";
-import { freeBuffer, linkedAbort, minBytesPerMs } from "../../shared/http/index.ts";
+import { type Attempt, failOver } from "../../shared/http/index.ts";
+import { probeSource } from "./probe-source.ts";
 
 /** Change lists that are remembered as closed to relays. */
 const closedMax = 1024;
-/** A relay is compared with a direct download for `probeMs`, at intervals that double from `firstMs` to `lastMs`. */
-const defaultTiming = { firstMs: 4000, lastMs: 32_000, probeMs: 2000 };
-/** A relay is dropped if a direct download is this many times as fast. */
-const fasterFactor = 2;
+/** A relay that brings nothing for this many milliseconds is compared with a direct download. */
+const stallMs = 3000;
+/** Interval at which a wait checks whether anything is still missing, milliseconds. */
+const recheckMs = 4000;
+/** The name of the relay among the sources. */
+const relayParty = "relay";
+/** A probe chooses among this many missing blobs. */
+const sampleMax = 512;
 
 type RelayOptions = Pick<IncomingRelay, "owner" | "abort" | "listBytes" | "tree">;
 
@@ -32,8 +36,8 @@ export class IncomingRelay {
   readonly tree: string;
   /** Digest → size of the update's blobs, once its change list has arrived. Bound: the size of a change list. */
   sizes: ReadonlyMap<Digest, number> = new Map();
-  /** Bytes received of blobs that were missing. */
-  bytes = 0;
+  /** The measurements of the fetches that wait for it. Bound: the fetches of its update. */
+  readonly watchers = new Set<Attempt["progress"]>();
 
   constructor({ owner, abort, listBytes, tree }: RelayOptions) {
     this.tree = tree;
@@ -42,15 +46,16 @@ export class IncomingRelay {
     this.abort = abort;
   }
 
+  /** Counts bytes of blobs that were missing. */
   onBytes(bytes: number): void {
-    this.bytes += bytes;
+    for (const progress of this.watchers) progress.add(bytes);
   }
 }
 
 /**
  * The updates that are being relayed to this host. Once such an update is ordered, its fetch waits for the relay, so
- * that no byte is transferred twice. The previous host may be slow or dishonest, so the wait lasts only while the relay
- * keeps the minimum rate and a direct download would not be much faster.
+ * that no byte is transferred twice. The previous host may be slow or dishonest, so the wait lasts only while a direct
+ * download would not be much faster.
  */
 export class IncomingRelays {
   readonly #blobs: Pick<BlobStore, "has">;
@@ -59,14 +64,8 @@ export class IncomingRelays {
   readonly #running = new Map<Digest, IncomingRelay>();
   readonly #closed = new BoundedSet<Digest>(closedMax, "oldest");
   readonly #ended = new Notifier();
-  readonly #timing: typeof defaultTiming;
 
-  constructor(
-    blobs: Pick<BlobStore, "has">,
-    writers: () => readonly string[],
-    timing: typeof defaultTiming = defaultTiming,
-  ) {
-    this.#timing = timing;
+  constructor(blobs: Pick<BlobStore, "has">, writers: () => readonly string[]) {
     this.#blobs = blobs;
     this.#writers = writers;
   }
@@ -128,85 +127,51 @@ export class IncomingRelays {
     // Any publisher can sign a ticket for this digest, with a false size that would make the relay last.
     if (relay?.listBytes !== bytes) return;
     const hasEnded = (): boolean => !this.#running.has(changes);
-    if (!(await this.#isTooSlow(relay, awaited, hasEnded))) return;
-    relay.abort();
-    await this.#ended.until(hasEnded, { ms: this.#timing.firstMs });
-  }
-
-  /** Watches a relay for as long as it is worth waiting for. */
-  async #isTooSlow(
-    relay: IncomingRelay,
-    awaited: AwaitedContent,
-    hasEnded: () => boolean,
-  ): Promise<boolean> {
-    const { firstMs, lastMs, probeMs } = this.#timing;
     const takeSample = (): Promise<Sample> => runInSlices(sampleMissing(this.#blobs, awaited));
-    if ((await takeSample()).digests.length === 0) return false;
-    for (let ms = firstMs, round = 0; ; ms = Math.min(2 * ms, lastMs), round++) {
-      const bytesBefore = relay.bytes;
-      if (await this.#ended.until(hasEnded, { ms })) return false;
-      if (relay.bytes - bytesBefore < minBytesPerMs * ms) return true;
-      const sample = await takeSample();
-      if (sample.digests.length === 0) return false;
-      // The hint may be the dishonest host itself, so the sources take turns.
-      const sources = [...new Set([awaited.hint ?? [], this.#writers()].flat())];
-      const probedMs = performance.now();
-      const directBytes = await probe(sources[round % sources.length], sample, probeMs);
-      // A probe ends early with its sample.
-      const tookMs = Math.min(probeMs, Math.max(1, performance.now() - probedMs));
-      const relayRate = (relay.bytes - bytesBefore) / (ms + tookMs);
-      if (directBytes / tookMs > fasterFactor * relayRate) return !hasEnded();
-    }
+    let sample = await takeSample();
+    if (sample.length === 0) return;
+    const watch = async ({ signal, progress }: Attempt): Promise<void> => {
+      relay.watchers.add(progress);
+      try {
+        while (
+          sample.length > 0 &&
+          !(await this.#ended.until(hasEnded, { ms: recheckMs, signal }))
+        ) {
+          signal.throwIfAborted();
+          sample = await takeSample();
+        }
+      } finally {
+        relay.watchers.delete(progress);
+      }
+    };
+    const { winner } = await failOver([relayParty], {
+      // The caller fetches from a source afterwards.
+      request: async (party, attempt) => party === relayParty && watch(attempt),
+      probe: (source, attempt) => probeSource(source, sample, attempt),
+      reserves: [awaited.hint ?? [], this.#writers()].flat(),
+      stallMs,
+    });
+    if (winner?.party === relayParty || hasEnded()) return;
+    relay.abort();
+    await this.#ended.until(hasEnded, { ms: recheckMs });
   }
 }
 
-/** Missing blobs to request in a probe: one on its own, or several in bulk. */
-interface Sample {
-  readonly digests: readonly Digest[];
-  readonly isBulk: boolean;
-}
+type Sample = readonly (readonly [Digest, number])[];
 
-/** Returns the largest missing blobs, so that a probe has enough to measure. No honest source may have any others. */
+/** Returns missing blobs of the largest size class, so that a probe has enough to measure. */
 function* sampleMissing(
   store: Pick<BlobStore, "has">,
   { blobs, isAwaited }: AwaitedContent,
 ): Steps<Sample> {
-  const bySizeClass: Digest[][] = [];
+  let sample: (readonly [Digest, number])[] = [];
+  let leadingZeros = Number.POSITIVE_INFINITY;
   for (const [digest, size] of blobs()) {
     yield 1;
-    if (store.has(digest) || !isAwaited(digest)) continue;
-    if (size > limits.bulkBytesMax / 8) return { digests: [digest], isBulk: false };
-    const sameClass = bySizeClass[Math.clz32(size)] ?? [];
-    if (sameClass.length < limits.bulkDigestsMax) sameClass.push(digest);
-    bySizeClass[Math.clz32(size)] = sameClass;
+    const zeros = Math.clz32(Math.min(size, 2 ** 31));
+    if (zeros > leadingZeros || store.has(digest) || !isAwaited(digest)) continue;
+    if (zeros < leadingZeros) [sample, leadingZeros] = [[], zeros];
+    if (sample.length < sampleMax) sample.push([digest, size]);
   }
-  return { digests: bySizeClass.flat().slice(0, limits.bulkDigestsMax), isBulk: true };
-}
-
-/** Returns how many bytes of a sample a source sends within `ms` milliseconds. They are discarded. */
-async function probe(
-  source: string | undefined,
-  { digests, isBulk }: Sample,
-  ms: number,
-): Promise<number> {
-  const [digest] = digests;
-  if (source === undefined || digest === undefined) return 0;
-  const { signal, abort } = linkedAbort(undefined);
-  const timer = setTimeout(abort, ms);
-  const list = JSON.stringify({ digests, itemBytesMax: limits.bulkBytesMax });
-  let bytes = 0;
-  try {
-    const { body } = await (isBulk
-      ? callStreaming(source, bulkBlobsRoute, {}, { body: list, signal })
-      : callStreaming(source, blobRoute, { digest }, { signal }));
-    for await (const piece of body) {
-      bytes += piece.length;
-      freeBuffer(piece);
-    }
-  } catch {
-    // The probe ends by being aborted. A source that fails has sent what it has sent.
-  } finally {
-    clearTimeout(timer);
-  }
-  return bytes;
+  return sample;
 }

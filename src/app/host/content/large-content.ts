@@ -1,20 +1,29 @@
+import { createHash } from "node:crypto";
 import { once } from "node:events";
-import type { Digest } from "../../../core/base/index.ts";
+import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
 import {
   BlobError,
   type BlobStore,
   type PartialBlob,
   StorageError,
 } from "../../../io/ports/index.ts";
-import { hasLocalCode, linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
+import {
+  hasLocalCode,
+  linkedAbort,
+  type Progress,
+  type SsrfGuard,
+} from "../../shared/http/index.ts";
 import { downloadRange } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { ampleBytesPerMs } from "./attempt-limit.ts";
 import { DeltaDownload } from "./delta-download.ts";
-import { isAbsentAtSource, minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
+import { briefTimeouts, isAbsentAtSource, type SourceTimeouts } from "./fetch-options.ts";
 
 /** A larger delta is worth fetching from several sources at once. */
 const smallDeltaBytesMax = 4 * 1024 * 1024;
+/** Another update's transfer is awaited for as long as the blob takes at this rate, bytes per millisecond. */
+const ampleBytesPerMs = 4000;
+/** The number of blobs that are remembered as disputed. */
+const disputedMax = 1024;
 
 /**
  * A blob that is fetched in a request of its own, and its base: a stored blob that probably shares most of its bytes.
@@ -31,9 +40,9 @@ interface LargeBlob {
 type Download = Omit<LargeBlob, "changes"> & { readonly by?: string };
 
 interface Transfer {
+  readonly done: Promise<void>;
   readonly blob: LargeBlob;
   readonly source: string;
-  readonly done: Promise<void>;
   readonly abort: () => void;
 }
 
@@ -43,7 +52,7 @@ export const fetchOwner = (changes: Digest, size: number): string =>
 
 const ignore = (): undefined => undefined;
 const claimKey = ({ digest, size }: Omit<LargeBlob, "base">): string => `${digest} ${size}`;
-const earlyKey = (source: string, blob: Omit<LargeBlob, "base">): string =>
+const sourceKey = (source: string, blob: Omit<LargeBlob, "base">): string =>
   `${claimKey(blob)} ${source}`;
 
 /** Waits for another caller's transfer. Rejects as that does, and ends early when `signal` aborts, or after `ms`. */
@@ -83,6 +92,17 @@ export class LargeContent {
    * `app/host/publishing` allows; an entry is removed when its transfer ends.
    */
   readonly #earlyTransfers = new Map<string, Promise<void>>();
+  /** Attempts that wait for another update's transfer, by its blob and source. Bound: two per fetch. */
+  readonly #followers = new Set<{ readonly key: string; readonly progress: Progress }>();
+
+  /**
+   * Blobs whose resumed transfer was corrupt → the owners of their partial files. Any of its sources may have lied, so
+   * each has a file of its own from then on. An entry has one owner per source and update.
+   */
+  readonly #disputed = new BoundedMap<string, Set<string>>(disputedMax, "least-recent");
+
+  /** Blob → the sources, at most two, whose delta did not yield it. The base or the checksums may be the cause too. */
+  readonly #wrongDeltas = new BoundedMap<string, readonly string[]>(disputedMax, "least-recent");
 
   constructor(options: {
     readonly blobs: BlobStore;
@@ -108,11 +128,6 @@ export class LargeContent {
     return digests.filter((digest) => !running.has(digest));
   }
 
-  /** Aborts the transfers for an update, whichever caller began them. */
-  abortTransfersOf(changes: Digest | undefined): void {
-    for (const { blob, abort } of this.#transfers) if (blob.changes === changes) abort();
-  }
-
   /** The running transfers of a blob with this size. */
   #transfersOf(blob: Omit<LargeBlob, "base">): readonly Transfer[] {
     return [...this.#transfers].filter((one) => claimKey(one.blob) === claimKey(blob));
@@ -120,12 +135,11 @@ export class LargeContent {
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
   async fetch(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
-    await join(this.#earlyTransfers.get(earlyKey(source, blob)), timeouts.signal).catch(
-      (error: unknown) => {
-        // A second attempt at a trickling source would take just as long.
-        if (hasLocalCode(error, "TOO_SLOW")) throw error;
-      },
-    );
+    const key = sourceKey(source, blob);
+    await this.#follow(key, this.#earlyTransfers.get(key), timeouts).catch((error: unknown) => {
+      // A second attempt at a trickling source would take just as long.
+      if (hasLocalCode(error, "TOO_SLOW")) throw error;
+    });
     return this.#runExclusive({ source, blob }, timeouts, (own, signal) =>
       this.#download(source, own, { ...timeouts, signal }),
     );
@@ -140,7 +154,7 @@ export class LargeContent {
     blob: Omit<LargeBlob, "base"> & { readonly by: string },
     timeoutMs: number,
   ): Promise<void> {
-    const key = earlyKey(source, blob);
+    const key = sourceKey(source, blob);
     const running = this.#earlyTransfers.get(key);
     if (running !== undefined) return running;
     if (this.#blobs.has(blob.digest) || this.#transfersOf(blob).length > 0) return;
@@ -148,7 +162,7 @@ export class LargeContent {
     const partial = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
     const download = async (): Promise<void> => {
       try {
-        await this.#download(source, partial, { timeoutMs });
+        await this.#download(source, partial, briefTimeouts(timeoutMs));
       } finally {
         await this.#blobs.removePartial(partial);
       }
@@ -172,13 +186,14 @@ export class LargeContent {
 
   async #runExclusive(
     { source, blob }: Pick<Transfer, "source" | "blob">,
-    { signal = this.#signal }: SourceTimeouts,
+    { signal = this.#signal, progress }: SourceTimeouts,
     download: (own: Download, signal: AbortSignal) => Promise<void>,
   ): Promise<void> {
     const { changes, ...whole } = blob;
     const own = changes === undefined ? whole : { ...whole, by: fetchOwner(changes, blob.size) };
     const hasWaited = this.#transfersOf(blob).length > 0;
-    if (hasWaited) await this.#awaitOthers({ source, blob }, signal);
+    if (hasWaited)
+      await this.#awaitOthers({ source, blob }, { signal, ...(progress && { progress }) });
     signal.throwIfAborted();
     if (this.#blobs.has(blob.digest)) return hasWaited ? this.#blobs.removePartial(own) : undefined;
     if (this.#transfersOf(blob).some((one) => one.blob.changes === changes)) return;
@@ -207,40 +222,91 @@ export class LargeContent {
    */
   async #awaitOthers(
     { source, blob }: Pick<Transfer, "source" | "blob">,
-    signal: AbortSignal,
+    attempt: Partial<SourceTimeouts>,
   ): Promise<void> {
-    const find = (test: (one: Transfer) => boolean): Promise<void> | undefined =>
-      this.#transfersOf(blob).find(test)?.done;
+    const { signal } = attempt;
+    const find = (test: (one: Transfer) => boolean): Transfer | undefined =>
+      this.#transfersOf(blob).find(test);
     const isOwn = (one: Transfer): boolean => one.blob.changes === blob.changes;
-    const any = find(() => true);
     if (find(isOwn) === undefined)
-      await join(any, signal, blob.size / ampleBytesPerMs).catch(ignore);
-    await join(find(isOwn) ?? find((one) => one.source === source), signal).catch(ignore);
+      await join(find(() => true)?.done, signal, blob.size / ampleBytesPerMs).catch(ignore);
+    const own = find(isOwn);
+    if (own !== undefined) return join(own.done, signal).catch(ignore);
+    const atSource = find((one) => one.source === source)?.done;
+    await this.#follow(sourceKey(source, blob), atSource, attempt).catch(ignore);
   }
 
-  async #download(source: string, blob: Download, timeouts: SourceTimeouts): Promise<void> {
-    const { base, ...whole } = blob;
-    const offset = await this.#blobs.partialSize(blob.digest, blob.by);
-    if (
-      offset === 0 &&
-      base !== undefined &&
-      (await this.#deltas.fetch(source, whole, { ...timeouts, base }))
-    )
-      return;
-    await this.#downloadFrom(source, { ...whole, offset }, timeouts).catch((error: unknown) => {
-      // The wrong bytes may be those of an earlier source.
-      if (offset === 0 || !(error instanceof BlobError) || error.code !== "BLOB_CORRUPT")
-        throw error;
-      return this.#downloadFrom(source, { ...whole, offset: 0 }, timeouts);
-    });
+  /** Waits for another update's transfer from the same source. Its progress counts as that of the caller's attempt. */
+  async #follow(
+    key: string,
+    transfer: Promise<void> | undefined,
+    { signal, progress }: Partial<SourceTimeouts>,
+  ): Promise<void> {
+    if (transfer === undefined || progress === undefined) return join(transfer, signal);
+    const follower = { key, progress };
+    this.#followers.add(follower);
+    await progress.waitFor(join(transfer, signal)).finally(() => this.#followers.delete(follower));
+  }
+
+  async #download(
+    source: string,
+    { base, ...blob }: Download,
+    timeouts: SourceTimeouts,
+  ): Promise<void> {
+    const partial = this.#partialFor(source, blob);
+    const offset = await this.#blobs.partialSize(blob.digest, partial.by);
+    const isDelta =
+      offset === 0 && (await this.#fetchDelta(source, { ...partial, base }, timeouts));
+    if (!isDelta)
+      await this.#downloadFrom(source, { ...partial, offset }, timeouts).catch((error: unknown) => {
+        const isMixed = offset > 0 && partial === blob;
+        if (!isMixed || !(error instanceof BlobError) || error.code !== "BLOB_CORRUPT") throw error;
+        this.#disputed.set(claimKey(blob), this.#disputed.get(claimKey(blob)) ?? new Set());
+        return this.#downloadFrom(
+          source,
+          { ...this.#partialFor(source, blob), offset: 0 },
+          timeouts,
+        );
+      });
+    if (!this.#blobs.has(blob.digest)) return;
+    for (const by of this.#disputed.get(claimKey(blob)) ?? [])
+      await this.#blobs.removePartial({ ...blob, by });
+    this.#disputed.delete(claimKey(blob));
+  }
+
+  /** Returns whether the blob is stored. Rejects at its first wrong delta, so that another source gets a turn. */
+  async #fetchDelta(
+    source: string,
+    { base, ...blob }: Download,
+    timeouts: SourceTimeouts,
+  ): Promise<boolean> {
+    const key = claimKey(blob);
+    const wrong = this.#wrongDeltas.get(key) ?? [];
+    if (base === undefined || wrong.includes(source) || wrong.length > 1) return false;
+    const onWrong = (): void => {
+      this.#wrongDeltas.set(key, [...wrong, source]);
+      if (wrong.length === 0)
+        throw new CodedError("INCOMPLETE", `the delta does not yield blob ${blob.digest}`);
+    };
+    return this.#deltas.fetch(source, blob, { ...timeouts, base, onWrong });
+  }
+
+  /** Sources share a partial file, so that one can resume another's transfer, unless the blob is disputed. */
+  #partialFor(source: string, blob: Omit<Download, "base">): Omit<Download, "base"> {
+    const owners = this.#disputed.get(claimKey(blob));
+    if (owners === undefined) return blob;
+    const by = `${blob.by ?? ""}from${createHash("sha256").update(source).digest("hex").slice(0, 16)}`;
+    owners.add(by);
+    return { ...blob, by };
   }
 
   async #downloadFrom(source: string, blob: PartialBlob, timeouts: SourceTimeouts): Promise<void> {
-    const { timeoutMs, signal = this.#signal } = timeouts;
-    const minimumRate = minimumRateFor(timeouts, "large");
-    const limits = { timeoutMs, minimumRate, signal, ssrfGuard: this.#ssrfGuard };
+    const own = sourceKey(source, blob);
+    const onBytes = (bytes: number): void => {
+      for (const { key, progress } of this.#followers) if (key === own) progress.add(bytes);
+    };
+    const limits = { signal: this.#signal, ...timeouts, onBytes, ssrfGuard: this.#ssrfGuard };
     const range = { start: blob.offset, end: blob.size, isBorrowed: true };
-    // A source that is too slow is aborted, and the next one resumes at that offset.
     const { start, pieces, close } = await downloadRange(source, blob, range, limits);
     await this.#intake.putLarge({ ...blob, offset: start }, pieces).finally(close);
     this.#onBytes(source, blob.size - start);

@@ -9,6 +9,8 @@ import { hasBit, setBit } from "./pieces.ts";
 /** The number of sources asked for offers in one round. Each round picks them anew. */
 const sourcesPerRound = 4;
 const timeoutMs = 2000;
+/** All transfers of a round wait for its offers. One is late after `ms`, plus `factor` times the time of the quickest. */
+const late = { ms: 200, factor: 4 };
 
 /** The hosts from which content is fetched. */
 export interface ContentSources {
@@ -54,9 +56,11 @@ export class OfferRequests {
     wanted: readonly MissingPiece[],
     {
       share,
-      isSuspect,
+      isSuspect: hasFailed,
     }: { readonly share: number; readonly isSuspect: (source: string) => boolean },
   ): Promise<readonly Offer[]> {
+    const isSuspect = (source: string): boolean =>
+      hasFailed(source) || this.#ranking.isSlow(source);
     const isAvailable = (source: string): boolean => !this.#ranking.isAvoided(source);
     const neighbours = this.#random.shuffled(this.#sources.neighbours().filter(isAvailable));
     const writers = this.#random.shuffled(this.#sources.writers().filter(isAvailable));
@@ -69,10 +73,13 @@ export class OfferRequests {
       .toSorted((a, b) => Number(isSuspect(a)) - Number(isSuspect(b)));
     let remaining = wanted;
     const holders: Offer[] = [];
+    const timesMs = new Map<string, number>();
     let hasShare = false;
     for (const source of ordered) {
       if (remaining.length === 0 || (hasShare && isSuspect(source))) break;
+      const startedMs = performance.now();
       const bits = await this.#requestOffer(source, changes, remaining);
+      if (bits !== undefined) timesMs.set(source, performance.now() - startedMs);
       const available =
         bits === undefined ? [] : remaining.filter(({ piece }) => hasBit(bits, piece));
       // A source that offers everything may deliver nothing, so request no more than an honest source would offer.
@@ -81,7 +88,13 @@ export class OfferRequests {
       remaining = remaining.filter(({ piece }) => !offered.has(piece));
       holders.push({ source, isFull, has: (piece) => offered.has(piece) });
     }
+    this.#rememberLate(timesMs);
     return holders;
+  }
+
+  #rememberLate(timesMs: ReadonlyMap<string, number>): void {
+    const lateMs = late.ms + late.factor * Math.min(...timesMs.values());
+    for (const [source, ms] of timesMs) if (ms > lateMs) this.#ranking.record(source, "slow");
   }
 
   async #requestOffer(

@@ -1,31 +1,33 @@
-import { CodedError, limits } from "../../../core/base/index.ts";
+import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
 import {
+  type Attempt,
   type Bandwidth,
   type BulkItem,
   enforceMinimumRate,
+  failOver,
+  lowestRate,
   PeerBackoff,
   readAll,
   ServerError,
   sendRequest,
-  transferClock,
   withBandwidth,
 } from "../../shared/http/index.ts";
-import type { SizedFile } from "../content/index.ts";
+import { probeSource, type SizedFile } from "../content/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import type { StaticMirrors } from "./static-mirrors.ts";
-import { fileUrl, minimumRate, timeoutMs } from "./static-requests.ts";
+import { fileUrl, timeoutMs } from "./static-requests.ts";
 
 const concurrentFiles = 8;
 /** A mirror is left alone after this many wrong or missing files in a row. A few are normal during an rsync. */
 const missesMax = 16;
-/** Time that a mirror may take for each file besides its bytes, milliseconds. */
-const perFileMs = 50;
 
 interface SourceDeps {
   readonly mirrors: StaticMirrors;
+  /** The hosts that have the same content. A mirror is left alone if one of them is much faster. */
+  readonly hosts: () => readonly string[];
   readonly blobs: BlobStore;
   readonly bandwidth: Bandwidth;
   readonly onBytes: (source: string, bytes: number) => void;
@@ -48,24 +50,41 @@ export class StaticDownloader {
     for (const url of mirrors.urls) {
       if (this.#backoff.has(url) || mirrors.signal.aborted) continue;
       const wanted = files.filter((file) => !blobs.has(file.digest) && mirrors.isSource(url, file));
-      await withBandwidth(bandwidth, () => this.#fetchFrom(url, wanted)).catch((error: unknown) => {
-        if (error instanceof StorageError) throw error;
-        this.#backoff.recordFailure(url);
-        log.debug({ source: url, reason: String(error) }, "content: source failed");
-      });
+      await withBandwidth(bandwidth, () => this.#fetchUnlessSlow(url, wanted)).catch(
+        (error: unknown) => {
+          if (error instanceof StorageError) throw error;
+          this.#backoff.recordFailure(url);
+          log.debug({ source: url, reason: String(error) }, "content: source failed");
+        },
+      );
     }
   }
 
-  async #fetchFrom(url: string, files: readonly SizedFile[]): Promise<void> {
+  async #fetchUnlessSlow(url: string, files: readonly SizedFile[]): Promise<void> {
+    const { mirrors, blobs, hosts } = this.#deps;
+    function* missing(): Generator<readonly [Digest, number]> {
+      for (const { digest, size } of files) if (!blobs.has(digest)) yield [digest, size];
+    }
+    const { winner, errors } = await failOver([url], {
+      // The caller fetches from the hosts afterwards.
+      request: async (party, attempt) =>
+        party === url && attempt.progress.locally(() => this.#fetchFrom(url, files, attempt)),
+      probe: (host, attempt) => probeSource(host, missing(), attempt),
+      reserves: hosts().filter((host) => host !== url),
+      stallMs: timeoutMs,
+      isFinal: (error) => error instanceof StorageError,
+      signal: mirrors.signal,
+    });
+    if (winner?.party !== url)
+      throw errors.get(url) ?? new CodedError("TOO_SLOW", "a host is much faster");
+  }
+
+  async #fetchFrom(url: string, files: readonly SizedFile[], attempt: Attempt): Promise<void> {
     const small: BulkItem[] = [];
-    const now = transferClock();
     let misses = 0;
-    let deadlineMs = now() + timeoutMs;
     try {
       await forEachConcurrent(files, concurrentFiles, async (file) => {
-        if (now() > deadlineMs) throw new CodedError("TOO_SLOW", "the mirror is too slow");
-        deadlineMs += perFileMs + file.size / minimumRate.bytesPerMs;
-        const isRight = await this.#download(fileUrl(url, file), file, small).catch(
+        const isRight = await this.#download(fileUrl(url, file), file, { small, attempt }).catch(
           (error: unknown) => {
             if (error instanceof ServerError || error instanceof BlobError) return false;
             throw error;
@@ -82,12 +101,16 @@ export class StaticDownloader {
   }
 
   /** Stores a large file, or adds a small one to `small`. Returns whether it was right. */
-  async #download(url: string, { digest, size }: SizedFile, small: BulkItem[]): Promise<boolean> {
-    const { blobs, mirrors } = this.#deps;
-    const { body, headers } = await sendRequest(url, { timeoutMs, signal: mirrors.signal });
+  async #download(
+    url: string,
+    { digest, size }: SizedFile,
+    { small, attempt }: { readonly small: BulkItem[]; readonly attempt: Attempt },
+  ): Promise<boolean> {
+    const { blobs } = this.#deps;
+    const { body, headers } = await sendRequest(url, { timeoutMs, ...attempt });
     try {
       if (Number(headers["content-length"] ?? size) !== size) return false;
-      const pieces = enforceMinimumRate(body, minimumRate);
+      const pieces = enforceMinimumRate(body, lowestRate);
       if (size > limits.packedBlobBytesMax) {
         const partial = { digest, size, offset: 0, by: "static" };
         return await blobs.putLarge(partial, pieces).finally(() => blobs.removePartial(partial));

@@ -1,9 +1,10 @@
-import { type Digest, limits } from "../../../core/base/index.ts";
+import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { ContentClient } from "../../client/verify/index.ts";
+import { requestAny } from "../../client/verify/index.ts";
 import { call, snapshotPieceEndpoint } from "../../shared/api/index.ts";
-import { defaultTimeoutMs } from "../../shared/http/index.ts";
-import { LargeContent } from "../content/index.ts";
+import { longResponse } from "../../shared/http/index.ts";
+import { ContentFetcher } from "../content/index.ts";
 import type { CheckedSnapshots } from "../store/index.ts";
 import { openLog } from "../telemetry/index.ts";
 
@@ -13,48 +14,26 @@ export async function repair(
   wanted: ReadonlyMap<Digest, number>,
   servers: readonly string[],
 ): Promise<void> {
-  const isSmall = (size: number): boolean => size <= limits.packedBlobBytesMax;
-  const small = [...wanted].filter(([, size]) => isSmall(size)).map(([digest]) => digest);
-  const client = new ContentClient({ servers });
-  try {
-    for await (const blob of client.smallBlobs(small)) await blobs.putSmall([blob]);
-  } catch {
-    // Blobs that no server has remain in the report as not repaired.
-  }
-  for (const [digest, size] of wanted)
-    if (!isSmall(size)) await fetchLarge(blobs, { digest, size }, servers);
-}
-
-async function fetchLarge(
-  blobs: BlobStore,
-  blob: { readonly digest: Digest; readonly size: number },
-  servers: readonly string[],
-): Promise<void> {
-  const { signal } = new AbortController();
-  const deps = {
+  const log = openLog({ level: "silent", format: "json" }, "fsck");
+  const fetcher = new ContentFetcher({
     blobs,
-    signal,
-    log: openLog({ level: "silent", format: "json" }, "fsck"),
+    log,
+    sources: () => servers,
     onBytes: () => undefined,
-  };
-  const content = new LargeContent(deps);
-  for (const server of servers) {
-    // If this server fails, the next one may have the blob.
-    await content
-      .fetch(server, { ...blob, base: undefined }, { timeoutMs: defaultTimeoutMs })
-      .catch(() => undefined);
-    if (blobs.has(blob.digest)) return;
-  }
+  });
+  // Blobs that cannot be stored remain in the report as not repaired.
+  await fetcher.fetchAvailable(wanted).catch(() => undefined);
 }
 
-/** Returns a function that yields what each of the `servers` sends as a piece of a snapshot. */
+/** Returns a function that fetches a piece of a snapshot from any of the `servers`, and verifies it. */
 export function pieceFetcher(servers: readonly string[]): CheckedSnapshots["fetchPiece"] {
-  return async function* ({ digest, bytes }) {
-    for (const server of servers) {
-      const piece = await call(server, snapshotPieceEndpoint, { digest, bytes }).catch(
-        () => undefined,
-      );
-      if (piece !== undefined) yield piece;
-    }
+  return async ({ digest, bytes }) => {
+    const found = await requestAny(servers, async (server, signal, progress) => {
+      const options = { ...longResponse, signal, progress };
+      const piece = await call(server, snapshotPieceEndpoint, { digest, bytes }, options);
+      if (sha256(piece) === digest) return piece;
+      throw new CodedError("WRONG_BYTES", "the piece does not match its digest");
+    }).catch(() => undefined);
+    return found?.response;
   };
 }

@@ -126,7 +126,13 @@ export function openEpochStorage(
   const onBytes = (peer: string, bytes: number): void =>
     metrics.syncBytes.inc({ peer: metrics.sources.labelFor(peer) }, bytes);
   const servedHeight = (): number => heads.servedHeight;
-  const copies = openCopies(host, { archive, blobs: store.blobs, servedHeight, onBytes });
+  const copies = openCopies(host, {
+    archive,
+    blobs: store.blobs,
+    hosts: writers,
+    servedHeight,
+    onBytes,
+  });
   const fetcher = new ContentFetcher({
     blobs: store.blobs,
     budget: options.budget,

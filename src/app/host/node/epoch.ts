@@ -126,6 +126,7 @@ export async function openEpoch(
     isStarting,
   );
   const { network, newest, until } = position;
+  if (network === newest) warnOfUnusedAddresses(host, newest);
   const lastKnown = config.role === "writer" ? await lastKnownWriters(keysDirectory, newest) : [];
   const sources = listSources(host, newest, lastKnown);
   refuseLostData(host, { recovery, self, sources });
@@ -179,6 +180,18 @@ export async function openEpoch(
     },
   });
   return assembleEpoch({ host, storage, ...context }, { services, lastKnown });
+}
+
+/** A setting that stays would hide the writer's next move. */
+function warnOfUnusedAddresses({ config, log }: HostContext, { configuration }: Network): void {
+  for (const peer of config.peer) {
+    const member = configuration.members.find(({ name }) => name === peer.name);
+    const { address, http } = { ...member, ...peer };
+    if (member === undefined)
+      log.warn({ name: peer.name }, "a [[peer]] names no writer; correct or remove it");
+    else if (address === member.address && http === member.http)
+      log.warn({ name: peer.name }, "the committee has the addresses of this [[peer]]; remove it");
+  }
 }
 
 /** Opens the features, and puts all services of the epoch in the order in which they start. */

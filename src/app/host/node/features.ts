@@ -119,7 +119,11 @@ export const epochsFeature: Feature<{
         onMissing: (isMissing) => metrics.snapshotMissing.set(Number(isMissing)),
       }),
       backfill: new Backfill({ ...deps, isWriter: writer !== undefined }),
-      refounding: new RefoundingService(deps),
+      refounding: new RefoundingService({
+        ...deps,
+        nodeKey,
+        keysDirectory: host.home.keysDirectory,
+      }),
     };
   },
   services: ({ snapshots, backfill, refounding }) => [snapshots, backfill, refounding],

@@ -2,6 +2,7 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import { withAddresses } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { LogWitness } from "../../../core/log-witness/index.ts";
 import {
@@ -92,7 +93,7 @@ export async function openHostContext(
   const config = await loadConfig(directory);
   const home = homeOf(directory, config);
   const genesisText = await readGenesis(home.genesisFile);
-  const network = parseHostGenesis(genesisText, home.genesisFile);
+  const network = withAddresses(parseHostGenesis(genesisText, home.genesisFile), config.peer);
   const nodeKey = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
   refuseUnreadableGenesis(network, {
     source: home.genesisFile,

@@ -1,5 +1,4 @@
 import { CodedError, defined } from "../../../core/base/index.ts";
-import type { Submission } from "../../../core/consensus/index.ts";
 import { signatureLibrary } from "../../../io/signatures/index.ts";
 import { isAbandonedWrite } from "../../../io/storage/index.ts";
 import { LocalHostFiles } from "../../client/verify/index.ts";
@@ -175,7 +174,7 @@ class Host {
             }),
           ]),
       this.#catchUp,
-      { start: () => this.#startEpoch([]), stop: () => this.#epoch?.supervisor.stop() },
+      { start: () => this.#startEpoch(), stop: () => this.#epoch?.supervisor.stop() },
       {
         start: () => neighbours.start(offeredUrl(config.http, urls().http)),
         stop: () => neighbours.stop(),
@@ -222,11 +221,10 @@ class Host {
     });
   }
 
-  /** Starts the services of the current epoch. `unordered`: submissions that the previous epoch did not order. */
-  async #startEpoch(unordered: readonly Submission[]): Promise<void> {
+  /** Starts the services of the current epoch. */
+  async #startEpoch(): Promise<void> {
     const epoch = this.#current;
     await epoch.supervisor.start();
-    epoch.writer?.resubmit(unordered);
     for (const split of splitsIn(this.#context.genesisText)) rememberSplit(epoch.storage, split);
     await this.#informCommands(epoch.storage);
   }
@@ -295,7 +293,9 @@ class Host {
     const resubmitted = sawEpochEnd && writer !== undefined ? unordered : [];
     this.#context.tickets.stop(new Set(resubmitted.map(({ ticket }) => ticket)));
     if (this.#isStopped) return;
-    this.#starting = this.#startEpoch(resubmitted);
+    // The gateway already takes new submissions, and none may overtake these.
+    writer?.resubmit(resubmitted);
+    this.#starting = this.#startEpoch();
     await this.#starting;
     const role = writer === undefined ? "follower" : "writer";
     this.#context.log.info(

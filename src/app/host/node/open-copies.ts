@@ -10,11 +10,13 @@ export function openCopies(
   {
     archive,
     blobs,
+    hosts,
     servedHeight,
     onBytes,
   }: {
     readonly archive: Archive;
     readonly blobs: BlobStore;
+    readonly hosts: () => readonly string[];
     readonly servedHeight: () => number;
     readonly onBytes: (source: string, bytes: number) => void;
   },
@@ -26,6 +28,6 @@ export function openCopies(
     servedHeight,
     lagMaxS,
   });
-  const source = new StaticDownloader({ mirrors, blobs, bandwidth, onBytes, log });
+  const source = new StaticDownloader({ mirrors, hosts, blobs, bandwidth, onBytes, log });
   return new PlainCopies({ blobs, seeds: new SeedStore(home.dataDirectory), mirrors, source });
 }

@@ -49,6 +49,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     view: vitals?.own["view"],
     peers: vitals?.peers.map((peer) => network.writers[peer]?.name ?? String(peer)) ?? [],
     isSigning: vitals?.isSigning,
+    opening: network.opening,
     opinions:
       vitals &&
       opinionsByName(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),

@@ -113,7 +113,8 @@ function streamRoutes(
     uploadEndpoint.route,
     withUploads(async ({ uploads }, request, reply) => {
       const stream = new BlobStreamReader(request.raw);
-      const result = await receiveUpload(stream, { ...current(), uploads });
+      const isCheckWanted = (request.query as { check?: unknown }).check === "1";
+      const result = await receiveUpload(stream, { ...current(), uploads, isCheckWanted });
       void stream.discard();
       return sendResult(reply, result);
     }),

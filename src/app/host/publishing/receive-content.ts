@@ -158,7 +158,7 @@ class Receiver {
 
   async #put({ digest, start, size }: BlobItem, content: AsyncIterable<Uint8Array>): Promise<void> {
     const { blobs, intake, owner, isResumable } = this.#sink;
-    const blob: PartialBlob = { digest, size, offset: start, by: owner };
+    const blob: PartialBlob = { digest, size, offset: start, by: owner, mayFork: isResumable };
     try {
       if (!(await intake.putLarge(blob, content)))
         throw new CodedError("INCOMPLETE", `another upload of blob ${digest} took over`);

@@ -11,6 +11,7 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { BlobItem, BlobStreamReader } from "../../shared/http/index.ts";
 import { setBit } from "../content/index.ts";
+import { checkStored } from "./check-stored.ts";
 import { catchUploadErrors } from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
 import { pushedBytesMax, type RelayService, ticketBytesMax } from "./relay-service.ts";
@@ -20,7 +21,7 @@ import { ownerOf, type UploadService } from "./upload-service.ts";
 /** The reply of `uploadEndpoint`. */
 interface UploadReply {
   readonly id: Digest;
-  readonly state: "needs-changes" | "open" | "ordered";
+  readonly state: "needs-changes" | "checking" | "open" | "ordered";
   readonly missing?: string;
   readonly partial?: readonly { readonly digest: Digest; readonly bytes: number }[];
 }
@@ -31,6 +32,8 @@ export interface StreamedUploadDeps {
   readonly relays: Pick<RelayService, "startChain" | "push">;
   readonly blobs: BlobStore;
   readonly intake: Pick<BlobStore, "putLarge">;
+  /** Whether the publisher asks for a check of the blobs that are stored already, because it could replace them. */
+  readonly isCheckWanted?: boolean;
 }
 
 /** Partial files are looked for among this many missing blobs, of at least this size. A stream leaves only one. */
@@ -88,6 +91,10 @@ async function storeAndSubmit(
   deps: StreamedUploadDeps,
 ): Promise<Result<UploadReply>> {
   const { blobs, intake, relays } = deps;
+  if (deps.isCheckWanted === true && deps.uploads.isSoleWriter) {
+    upload.checkedUntil = await checkStored(blobs, sizes.keys(), upload.checkedUntil);
+    if (upload.checkedUntil !== undefined) return ok({ id: upload.update.id, state: "checking" });
+  }
   const { changes } = upload.update.record;
   const owner = ownerOf(upload);
   const isPushed = isTiny(changes.bytes, sizes);

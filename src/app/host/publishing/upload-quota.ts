@@ -1,8 +1,11 @@
 import type { Digest, PublicKey, Result } from "../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../core/mirror/index.ts";
+import type { CheckPosition } from "./check-stored.ts";
 
 /** An update that its publisher is uploading. */
 export interface OpenUpload {
+  /** Set while a check of its stored blobs is unfinished. */
+  checkedUntil?: CheckPosition | undefined;
   readonly update: SignedUpdate;
   /** Digest → size of its blobs. Known once the change list is stored. */
   blobs: ReadonlyMap<Digest, number> | undefined;

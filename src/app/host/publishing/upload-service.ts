@@ -96,6 +96,11 @@ export class UploadService {
     return this.#currentDeps().network;
   }
 
+  /** Whether no other writer has a copy of the content. */
+  get isSoleWriter(): boolean {
+    return this.#network.writers.length === 1;
+  }
+
   get #blobs(): BlobStore {
     return this.#currentDeps().blobs;
   }
@@ -330,7 +335,7 @@ export class UploadService {
     const blob = { digest, size, offset, by: ownerOf(upload.value) };
     const put = (): Promise<boolean> =>
       base === undefined
-        ? this.#currentDeps().intake.putLarge(blob, content)
+        ? this.#currentDeps().intake.putLarge({ ...blob, mayFork: true }, content)
         : putSpliced(this.#blobs, { ...blob, splice: base }, content);
     const work = () => catchUploadErrors(async () => ok({ complete: await put() }));
     return base === undefined

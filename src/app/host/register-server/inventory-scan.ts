@@ -13,18 +13,19 @@ import {
   type Page,
   pageShape,
   type RegisterRequest,
+  type RegisterView,
   registerKeys,
   storedChecksum,
   type TransferTrust,
 } from "../../../core/register/index.ts";
-import type { StateStore } from "../../../io/ports/index.ts";
 import { pause, type RegisterTransport } from "../../client/registers/index.ts";
+import type { GroupCommit } from "./group-commit.ts";
 import { type InventoryOffer, isPastRecord, type Offers } from "./offers.ts";
 
 /** Timeout of one response. It doubles when it expires, since the link may be slow, until a response is quick again. */
 const timeout = { firstMs: 20_000, maxMs: 160_000 };
-/** After this time, other scans may fetch the same values, milliseconds. */
-const hedgeMs = 3000;
+/** A scan waits for another one's fetch for this multiple of the time that its own last request took, plus `extraMs`. */
+const patience = { factor: 2, extraMs: 20 };
 const retryMs = 500;
 /** Certificates verified before the scan yields to the event loop. */
 const verificationsPerYield = 32;
@@ -37,11 +38,20 @@ type TransferQuery =
 export interface ScanContext {
   readonly committee: Network;
   readonly trust: TransferTrust;
-  readonly store: StateStore;
+  /** The epoch that requests name. Members respond for their own epoch only if they have every earlier write. */
+  readonly epoch: number;
+  /**
+   * Whether a committee was lost since the source epoch. The transfer then ends when no new record arrives. So a scan
+   * skips proposals, which a liar could send without end, and continues after a restart where it was.
+   */
+  readonly isTimed: boolean;
+  readonly view: RegisterView;
+  readonly commit: GroupCommit;
   readonly transport: RegisterTransport;
   readonly offers: Offers;
   readonly signal: AbortSignal;
-  readonly onTransferred: () => void;
+  /** `newBytes` is the size of a record that is the latest of its register, and else 0. */
+  readonly onTransferred: (newBytes: number) => void;
   readonly nowMs: () => number;
 }
 
@@ -55,45 +65,61 @@ const refusalCodes: readonly unknown[] = ["NOT_READY", "NOT_FOUND", "BEHIND", "B
 export class InventoryScan {
   readonly #context: ScanContext;
   readonly #member: number;
-  #isSlow = false;
+  /** How long its last successful request took, milliseconds. */
+  #requestMs = 0;
   /** By the kind of request. */
   readonly #timeoutMs = { inventory: timeout.firstMs, fetch: timeout.firstMs };
   /** Everything that the member has up to this key is durably stored on this host. */
-  reached = "";
+  reached: string;
   /** When the member last responded or refused, milliseconds. */
   lastResponseMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: ScanContext, member: number) {
     this.#context = context;
     this.#member = member;
+    const cursor = context.view.get(this.#cursorKey);
+    const start = cursor === undefined ? registerKeys.from("") : Buffer.from(cursor).toString();
+    this.reached = context.isTimed ? start : "";
+  }
+
+  get #cursorKey(): string {
+    return `m/scan/${this.#context.committee.epoch}/${this.#member}`;
   }
 
   async run(): Promise<void> {
-    const { transport, signal, store } = this.#context;
+    const { transport, signal } = this.#context;
     while (!signal.aborted && this.reached !== registerKeys.end) {
-      try {
-        const { items, until } = await this.#inventory();
-        this.lastResponseMs = this.#context.nowMs();
-        const offers = items.map((entry) => this.#context.offers.add(this.#member, entry));
-        if (await this.#fetchMissing(offers)) {
-          await store.flushed();
-          this.reached = until ?? registerKeys.end;
-          continue;
-        }
-      } catch (error) {
+      const isProductive = await this.#scanPage().catch((error: unknown) => {
         // The member is not ready, keeps nothing of that epoch any more, or is faulty. The scan retries.
         if (refusalCodes.includes(codeOf(error))) this.lastResponseMs = this.#context.nowMs();
-      }
-      await pause(transport, retryMs, signal);
+        return false;
+      });
+      if (!isProductive) await pause(transport, retryMs, signal);
     }
   }
 
+  /** Returns whether the next request may follow at once. */
+  async #scanPage(): Promise<boolean> {
+    const { items, until } = await this.#inventory();
+    this.lastResponseMs = this.#context.nowMs();
+    const offers = items.map((entry) => this.#context.offers.add(this.#member, entry));
+    if (!(await this.#fetchMissing(offers))) return false;
+    const { commit, isTimed } = this.#context;
+    // The last page is read again, so that a member that has gone does not count as finished.
+    if (isTimed && until !== undefined)
+      commit.writeTransferred(new Map([[this.#cursorKey, Buffer.from(until)]]));
+    await commit.sync();
+    this.reached = until ?? registerKeys.end;
+    // A Byzantine member could invent pages of past records without end, since it need not deliver them.
+    return 2 * offers.filter(({ isStored }) => isStored).length >= offers.length;
+  }
+
   async #request(query: TransferQuery, signal: AbortSignal): Promise<Uint8Array> {
-    const { committee, trust, transport } = this.#context;
+    const { committee, epoch, trust, transport } = this.#context;
     const server = committee.writers[this.#member];
     if (server === undefined)
       throw new CodedError("INTERNAL", `there is no writer ${this.#member}`);
-    const { group, epoch } = trust.network;
+    const { group } = trust.network;
     const binding = { group, epoch, nonce: transport.nonce() };
     const request = encodeRequest({ ...binding, ...query });
     const reply = decodeReply(await transport.ask(server, request, { signal, isLong: true }));
@@ -123,8 +149,8 @@ export class InventoryScan {
     });
     try {
       const result = await work(stop.signal);
-      if (this.#context.nowMs() - startedMs < timeout.firstMs)
-        this.#timeoutMs[kind] = timeout.firstMs;
+      this.#requestMs = this.#context.nowMs() - startedMs;
+      if (this.#requestMs < timeout.firstMs) this.#timeoutMs[kind] = timeout.firstMs;
       return result;
     } finally {
       cancelTimer();
@@ -145,21 +171,33 @@ export class InventoryScan {
   }
 
   /**
-   * Fetches the missing values from this member, and waits for those that another scan is fetching. Returns whether all
-   * of them are stored.
+   * Fetches the missing values from this member. It leaves those that another scan is fetching to that one, but waits
+   * only once per page, and only as long as its own speed justifies. Returns whether all of them are stored.
    */
   async #fetchMissing(offers: readonly InventoryOffer[]): Promise<boolean> {
     const requested = new Set<InventoryOffer>();
     const isMissing = (offer: InventoryOffer): boolean => !offer.isStored && !requested.has(offer);
+    let hasWaited = false;
     for (let missing = offers; !this.#context.signal.aborted; ) {
       missing = missing.filter(isMissing);
       if (missing.length === 0) break;
-      const share = this.#ownShare(missing.filter(({ inFlight }) => inFlight === undefined));
+      const unclaimed = missing.filter(({ inFlight }) => inFlight === undefined);
+      const share = this.#ownShare(unclaimed.length === 0 && hasWaited ? missing : unclaimed);
       for (const offer of share) requested.add(offer);
-      if (share.length > 0) await this.#fetch(share);
-      else await Promise.race(new Set(missing.map(({ inFlight }) => inFlight)));
+      hasWaited ||= share.length === 0;
+      await (share.length > 0 ? this.#fetch(share) : this.#awaitOthers(missing));
     }
     return offers.every((offer) => offer.isStored || (requested.has(offer) && isPastRecord(offer)));
+  }
+
+  async #awaitOthers(offers: readonly InventoryOffer[]): Promise<void> {
+    const waited = new AbortController();
+    const ms = patience.factor * this.#requestMs + patience.extraMs;
+    await Promise.race([
+      Promise.allSettled(new Set(offers.map(({ inFlight }) => inFlight))),
+      pause(this.#context.transport, ms, waited.signal),
+    ]);
+    waited.abort();
   }
 
   /** Each scan starts at a different offset, so that the members share the work. */
@@ -171,18 +209,12 @@ export class InventoryScan {
   }
 
   async #fetch(offers: readonly InventoryOffer[]): Promise<void> {
-    const { transport } = this.#context;
-    const finished = new AbortController();
-    const claim = pause(transport, hedgeMs, finished.signal).then(() => {
-      this.#isSlow ||= !finished.signal.aborted;
-      for (const offer of offers) if (offer.inFlight === claim) offer.inFlight = undefined;
-    });
-    if (!this.#isSlow) for (const offer of offers) offer.inFlight = claim;
+    const fetching = this.#withTimeout("fetch", (signal) => this.#fetchAll(offers, signal));
+    for (const offer of offers) offer.inFlight = fetching;
     try {
-      await this.#withTimeout("fetch", (signal) => this.#fetchAll(offers, signal));
+      await fetching;
     } finally {
-      finished.abort();
-      await claim;
+      for (const offer of offers) if (offer.inFlight === fetching) offer.inFlight = undefined;
     }
   }
 
@@ -203,21 +235,26 @@ export class InventoryScan {
     values: readonly (readonly [string, Uint8Array])[],
     remaining: Map<string, InventoryOffer>,
   ): Promise<void> {
-    const { store, trust, transport, offers, signal, onTransferred } = this.#context;
+    const { transport, offers, signal } = this.#context;
     let verified = 0;
     for (const [key, stored] of values) {
       const offer = remaining.get(key);
       if (offer === undefined || !remaining.delete(key)) continue;
       const isVouched = offers.isVouched({ ...offer, checksum: storedChecksum(stored) });
-      const admitted = admitTransferred(store, { key, stored, isVouched }, trust);
-      if (admitted !== undefined) {
-        store.write(admitted.writes);
-        // The member may have delivered an older value than it offered.
-        offer.isStored ||= coversEntry(offer, stored, admitted.at);
-        if (admitted.writes.size > 0) onTransferred();
-      }
+      this.#admit(offer, stored, isVouched);
       if (!isVouched && ++verified % verificationsPerYield === 0) await pause(transport, 0, signal);
     }
+  }
+
+  #admit(offer: InventoryOffer, stored: Uint8Array, isVouched: boolean): void {
+    const { view, commit, trust, onTransferred } = this.#context;
+    const admitted = admitTransferred(view, { key: offer.key, stored, isVouched }, trust);
+    if (admitted === undefined) return;
+    // The member may have delivered an older value than it offered.
+    offer.isStored ||= coversEntry(offer, stored, admitted.at);
+    if (admitted.writes.size === 0) return;
+    commit.writeTransferred(admitted.writes);
+    onTransferred(admitted.isNew ? stored.length : 0);
   }
 }
 

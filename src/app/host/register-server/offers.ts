@@ -1,13 +1,17 @@
 import { limits } from "../../../core/base/index.ts";
-import { hasSameOrLater, type InventoryEntry, registerKeys } from "../../../core/register/index.ts";
-import type { StateStore } from "../../../io/ports/index.ts";
+import {
+  hasSameOrLater,
+  type InventoryEntry,
+  type RegisterView,
+  registerKeys,
+} from "../../../core/register/index.ts";
 
 /** A value that members of a committee offer under a key. Members that list exactly the same entry share one offer. */
 export interface InventoryOffer extends InventoryEntry {
   readonly members: Set<number>;
   /** Whether this value or a later one is stored locally. */
   isStored: boolean;
-  /** Set while a scan is fetching the value. Resolves when the fetch ends or takes too long. */
+  /** Set while a scan is fetching the value. Settles when the fetch ends. */
   inFlight: Promise<void> | undefined;
 }
 
@@ -19,7 +23,7 @@ const offersPerGeneration = 4 * limits.registersListedMax;
 
 /** The latest offers of one committee. */
 export class Offers {
-  readonly #store: StateStore;
+  readonly #store: RegisterView;
   readonly #f: number;
   /** Bound: `offersPerGeneration` (16 384) offers; then they become `#old`. */
   #young = new Map<string, InventoryOffer>();
@@ -27,7 +31,7 @@ export class Offers {
   #old = new Map<string, InventoryOffer>();
 
   /** `f`: number of members that may be Byzantine. */
-  constructor(store: StateStore, f: number) {
+  constructor(store: RegisterView, f: number) {
     this.#store = store;
     this.#f = f;
   }

@@ -202,7 +202,7 @@ export class Periods {
   markRemoval(isDone: boolean): void {
     const { entered = -1 } = this.#state ?? {};
     this.#save({ entered, isRemoving: !isDone, periods: [] });
-    this.#store.write([[completeBeforeKey, undefined]]);
+    this.#saveCompleteBefore(0);
   }
 }
 

@@ -1,4 +1,12 @@
-import { type Digest, defined, fail, limits, ok, type Result } from "../../../core/base/index.ts";
+import {
+  type Digest,
+  defined,
+  fail,
+  limits,
+  ok,
+  type Result,
+  type RuleContext,
+} from "../../../core/base/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Signer, Verifier } from "../../../core/crypto/index.ts";
 import {
@@ -37,6 +45,10 @@ interface EntryOptions {
   readonly isIntact: boolean;
   /** The host has lost other data, so the store may be old too. It fetches before it serves. */
   readonly isDoubted?: boolean;
+  /** Called once the fetch has removed that doubt. */
+  readonly onConfirmed?: () => Promise<void>;
+  /** The protocol version of the epoch. Default: the newest. */
+  readonly rules?: Pick<RuleContext, "protocol">;
   /** Awaited before any response to a client, and when the transfer ends. */
   readonly activate?: (() => Promise<void>) | undefined;
 }
@@ -65,7 +77,7 @@ export class RegisterReplica {
   /** See {@link Periods.firstUnsafeEpoch}. */
   #unsafeEpoch: number | undefined;
   #isStopping = false;
-  /** The epoch since which the store may be an old copy. It is not stored: the data that confirm the store may return. */
+  /** The epoch since which the store may be an old copy. The caller remembers it across restarts. */
   #doubtedEpoch: number | undefined;
   #enteredMs = 0;
   #activate: (() => Promise<void>) | undefined;
@@ -139,7 +151,7 @@ export class RegisterReplica {
    */
   async enter(
     network: Network,
-    { writer, isIntact, isDoubted = false, activate }: EntryOptions,
+    { writer, isIntact, isDoubted = false, onConfirmed, rules, activate }: EntryOptions,
   ): Promise<void> {
     this.#server = undefined;
     await this.#stopTransfers();
@@ -154,10 +166,10 @@ export class RegisterReplica {
     await this.#groupCommit.sync();
     if (writer !== undefined) {
       const deps = { view: this.#store, verifier: this.#verifier, mayWrite: this.#mayWrite };
-      this.#server = new RegisterServer({ network, ...writer, ...deps });
+      this.#server = new RegisterServer({ network, rules, ...writer, ...deps });
     }
     // A disk error stops the host anyway.
-    this.#transferring = this.#fetchMissing(network).catch(() => undefined);
+    this.#transferring = this.#fetchMissing(network, onConfirmed).catch(() => undefined);
   }
 
   // ── transfer from earlier writers ──
@@ -166,13 +178,14 @@ export class RegisterReplica {
    * Fetches missing registers, oldest period first. Past periods count too: later writers fetch them from this host,
    * which may itself have to fetch them from later writers.
    */
-  async #fetchMissing(network: Network): Promise<void> {
+  async #fetchMissing(network: Network, onConfirmed: EntryOptions["onConfirmed"]): Promise<void> {
     const trust = { network, verifier: this.#verifier, mayWrite: this.#mayWrite };
     const self = this.#node.publicKey;
     const options = {
       trust,
       self,
-      store: this.#store,
+      view: this.#store,
+      commit: this.#groupCommit,
       transport: this.#transport,
       nowMs: this.#nowMs,
     };
@@ -187,9 +200,14 @@ export class RegisterReplica {
       await this.#groupCommit.sync();
       this.#transfer = undefined;
       this.#doubtedEpoch = undefined;
+      await onConfirmed?.();
     }
-    for (const period of this.#periods.all) {
-      if (period.isReady) continue;
+    const backfill = (sourceEpoch: number): Promise<boolean> => {
+      this.#backfill = new RegisterTransfer({ ...options, sourceEpoch, wasMember: true });
+      return this.#backfill.run();
+    };
+    for (const period of this.#periods.all.filter(({ isReady }) => !isReady)) {
+      if (!(await this.#fetchUnsafe(network, backfill, period.since))) return;
       this.#transfer = new RegisterTransfer({
         ...options,
         sourceEpoch: period.sourceEpoch,
@@ -202,10 +220,23 @@ export class RegisterReplica {
       this.#periods.complete(period);
       await this.#groupCommit.sync();
     }
-    await this.#fetchMissed(network, (sourceEpoch) => {
-      this.#backfill = new RegisterTransfer({ ...options, sourceEpoch, wasMember: true });
-      return this.#backfill.run();
-    });
+    if (await this.#fetchUnsafe(network, backfill)) await this.#fetchMissed(network, backfill);
+  }
+
+  /** Fetches what this host missed before committees that shrank, up to an epoch. Returns false if it was stopped. */
+  async #fetchUnsafe(
+    network: Network,
+    fetchFrom: (epoch: number) => Promise<boolean>,
+    before = Number.POSITIVE_INFINITY,
+  ): Promise<boolean> {
+    while (!this.#isStopping) {
+      this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
+      if (this.#unsafeEpoch === undefined || this.#unsafeEpoch >= before) return true;
+      if (!(await fetchFrom(this.#unsafeEpoch - 1))) break;
+      this.#periods.completeUntil(this.#unsafeEpoch);
+      await this.#groupCommit.sync();
+    }
+    return false;
   }
 
   /** Fetches what this host missed while it stayed a writer. `fetchFrom` returns false if it was stopped. */
@@ -213,13 +244,6 @@ export class RegisterReplica {
     network: Network,
     fetchFrom: (epoch: number) => Promise<boolean>,
   ): Promise<void> {
-    for (;;) {
-      this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
-      if (this.#unsafeEpoch === undefined) break;
-      if (this.#isStopping || !(await fetchFrom(this.#unsafeEpoch - 1))) return;
-      this.#periods.completeUntil(this.#unsafeEpoch);
-      await this.#groupCommit.sync();
-    }
     if (this.#server === undefined) return;
     const missedEpoch = this.#periods.missedEpoch(network);
     if (missedEpoch !== undefined && !(await fetchFrom(missedEpoch))) return;
@@ -347,8 +371,7 @@ export class RegisterReplica {
     if (!handled.ok) return handled;
     const { writes, reply: response } = handled.value;
     if (name !== undefined && writes.size > 0) {
-      this.#store.write(writes);
-      await this.#groupCommit.syncFor(name);
+      await this.#groupCommit.writeTo(name, writes);
       this.#changeWaiters.notify(name);
     } else if (name === undefined) await this.#groupCommit.sync();
     else await this.#groupCommit.settled(name);
@@ -377,7 +400,9 @@ export class RegisterReplica {
     if (network.epoch < epoch)
       return fail("BEHIND", `this host is still in epoch ${network.epoch}`);
     const isUnsafe = this.#mayLackWritesOf(sourceEpoch);
-    if (!period.isReady || isUnsafe || (sourceEpoch === network.epoch && !this.isComplete))
+    // A requester relies on f+1 members of its own epoch, even if those have entered a later one.
+    const isIncomplete = sourceEpoch === epoch && this.#periods.completeBefore < epoch;
+    if (!period.isReady || isUnsafe || isIncomplete)
       return fail("NOT_READY", "this host is still fetching registers itself");
     const { group } = network;
     return ok(respondToTransfer(this.#store, request, { group, author, signer: this.#node }));

@@ -1,16 +1,23 @@
 import { setMaxListeners } from "node:events";
 import { CodedError, compareText } from "../../../core/base/index.ts";
 import { epochOf, lineageOf, type Network } from "../../../core/committee/index.ts";
-import { registerKeys, type TransferTrust } from "../../../core/register/index.ts";
-import type { StateStore } from "../../../io/ports/index.ts";
+import {
+  type RegisterView,
+  registerKeys,
+  type TransferTrust,
+} from "../../../core/register/index.ts";
 import { pause, type RegisterTransport } from "../../client/registers/index.ts";
+import type { GroupCommit } from "./group-commit.ts";
 import { InventoryScan } from "./inventory-scan.ts";
 import { Offers } from "./offers.ts";
 
 /** Interval between two checks whether the transfer is complete, milliseconds. */
 const pollMs = 20;
-/** After a committee was lost, the transfer ends once nothing has arrived for this long, milliseconds. */
-const idleTimeoutMs = 30_000;
+/**
+ * After a committee was lost, the transfer ends after `maxMs`. Each new record extends that time by its size, up to
+ * `maxMs` from now.
+ */
+const idleTimeout = { maxMs: 30_000, msPerByte: 2 };
 /** How long a member counts as reachable after it has responded, milliseconds. */
 const reachableForMs = 5000;
 
@@ -36,16 +43,17 @@ interface SourceCommittee {
 export class RegisterTransfer {
   readonly #trust: TransferTrust;
   readonly #self: string;
-  readonly #store: StateStore;
+  readonly #view: RegisterView;
+  readonly #commit: GroupCommit;
   readonly #transport: RegisterTransport;
   readonly #nowMs: () => number;
   readonly #stop = new AbortController();
-  /** Bound: two, the previous committee and the current one. */
+  /** Bound: the committee of the source epoch, and one for each later change of writers. */
   readonly #sources: SourceCommittee[] = [];
   /** Whether a committee was lost since the source epoch. */
   readonly #wasCommitteeLost: boolean;
   #transferred = 0;
-  #lastProgressMs: number;
+  #deadlineMs: number;
 
   /**
    * `sourceEpoch`: the epoch whose committee is the source. It is an earlier one, or the current one if this member
@@ -59,7 +67,8 @@ export class RegisterTransfer {
     readonly isRecovering?: boolean;
     /** Node key of this host. */
     readonly self: string;
-    readonly store: StateStore;
+    readonly view: RegisterView;
+    readonly commit: GroupCommit;
     readonly transport: RegisterTransport;
     readonly nowMs: () => number;
   }) {
@@ -69,20 +78,18 @@ export class RegisterTransfer {
       throw new CodedError("INTERNAL", `epoch ${sourceEpoch} is unknown to this host`);
     this.#trust = trust;
     this.#self = options.self;
-    this.#store = options.store;
+    this.#view = options.view;
+    this.#commit = options.commit;
     this.#transport = options.transport;
     this.#nowMs = options.nowMs;
-    this.#lastProgressMs = options.nowMs();
-    this.#wasCommitteeLost = lineageOf(trust.network).some(
-      ({ group, epoch, parent }) =>
-        group === trust.network.group && epoch > sourceEpoch && parent?.at.refounded !== undefined,
-    );
+    this.#deadlineMs = options.nowMs() + idleTimeout.maxMs;
+    this.#wasCommitteeLost = isLostSince(trust.network, sourceEpoch);
     setMaxListeners(0, this.#stop.signal);
     // A sole writer that lost its disk has no source.
     const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self).length;
     this.#fetchFrom(committee, Math.min(committee.quorum - Number(wasMember), others));
     if (options.isRecovering && !this.#wasCommitteeLost) this.#recoverFromCurrent(sourceEpoch);
-    else if (sourceEpoch < trust.network.epoch) this.#fetchFromCurrent();
+    else this.#fetchFromLater(sourceEpoch);
   }
 
   get progress(): RegisterTransferProgress {
@@ -110,8 +117,12 @@ export class RegisterTransfer {
   get #isComplete(): boolean {
     if (this.progress.until === registerKeys.end) return true;
     if (!this.#wasCommitteeLost) return false;
-    if (this.#isCutOff) this.#lastProgressMs = this.#nowMs();
-    return this.#nowMs() - this.#lastProgressMs > idleTimeoutMs;
+    if (this.#isCutOff) this.#extendDeadline(Number.POSITIVE_INFINITY);
+    return this.#nowMs() > this.#deadlineMs;
+  }
+
+  #extendDeadline(ms: number): void {
+    this.#deadlineMs = Math.min(this.#deadlineMs + ms, this.#nowMs() + idleTimeout.maxMs);
   }
 
   /** Whether too few current members respond. An idle transfer then does not mean that they have nothing more. */
@@ -122,19 +133,24 @@ export class RegisterTransfer {
     return scans.filter(isReachable).length < Math.min(needed, scans.length);
   }
 
-  #fetchFrom(committee: Network, needed: number): void {
+  #fetchFrom(committee: Network, needed: number, epoch = this.#trust.network.epoch): void {
     const { signal } = this.#stop;
+    // More than f members of a lost committee may be in other hands, so they vouch for nothing.
+    const isLost = isLostSince(this.#trust.network, committee.epoch);
     const context = {
       committee,
       trust: this.#trust,
-      store: this.#store,
+      epoch,
+      view: this.#view,
+      commit: this.#commit,
       transport: this.#transport,
       signal,
       nowMs: this.#nowMs,
-      offers: new Offers(this.#store, committee.faults.f),
-      onTransferred: (): void => {
+      offers: new Offers(this.#view, isLost ? committee.writers.length : committee.faults.f),
+      isTimed: this.#wasCommitteeLost,
+      onTransferred: (newBytes: number): void => {
         this.#transferred++;
-        this.#lastProgressMs = this.#nowMs();
+        this.#extendDeadline(newBytes * idleTimeout.msPerByte);
       },
     };
     const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self);
@@ -152,13 +168,26 @@ export class RegisterTransfer {
   }
 
   /**
-   * Fetches from the current committee too. Old members drop their registers once a quorum of the current ones has
-   * everything, and are eventually shut down. Current members respond only once they have every write from before this
-   * epoch, including those that they missed while offline. So one honest member suffices, and f+1 include one. The new
-   * writer has acknowledged nothing in this epoch yet.
+   * Fetches from later committees too. Old members drop their registers once a quorum of a later epoch has everything,
+   * and that need not be the current epoch. Members respond for their own epoch only once they have every write from
+   * before it, including those that they missed. So one honest member suffices, and f+1 include one.
    */
-  #fetchFromCurrent(): void {
+  #fetchFromLater(sourceEpoch: number): void {
     const { network } = this.#trust;
-    this.#fetchFrom(network, network.faults.f + 1);
+    const keysOf = ({ writers }: Network): string => String(writers.map(({ nodeKey }) => nodeKey));
+    let previous = "";
+    for (const later of lineageOf(network)) {
+      if (later.group !== network.group || later.epoch <= sourceEpoch) continue;
+      if (keysOf(later) !== previous || later.epoch === network.epoch)
+        this.#fetchFrom(later, later.faults.f + 1, later.epoch);
+      previous = keysOf(later);
+    }
   }
+}
+
+function isLostSince(network: Network, sourceEpoch: number): boolean {
+  return lineageOf(network).some(
+    ({ group, epoch, parent }) =>
+      group === network.group && epoch > sourceEpoch && parent?.at.refounded !== undefined,
+  );
 }

@@ -20,6 +20,7 @@ interface EpochEntry {
   readonly isIntact: boolean;
   /** Whether this process has been a writer in an earlier epoch. */
   readonly hasAdvanced: boolean;
+  readonly role: { readonly state: { readonly protocol: number } };
   readonly log: Log;
   readonly fatal: (error: unknown) => void;
 }
@@ -66,7 +67,7 @@ export async function lacksOnlyCopy({
 
 /** Enters the epoch. A store that is not current becomes so before its first response. */
 export async function enterWithStore(
-  { network, place, store, replica, writer, isIntact, log, fatal }: EpochEntry,
+  { network, place, store, replica, writer, isIntact, role, log, fatal }: EpochEntry,
   state: StoreState,
   retryWhileFull: (write: () => Promise<void>) => Promise<void>,
 ): Promise<void> {
@@ -88,7 +89,9 @@ export async function enterWithStore(
   await replica.enter(network, {
     writer,
     isIntact: state !== "lost",
-    isDoubted: writer !== undefined && state === "current" && !isIntact,
+    isDoubted: writer !== undefined && state === "current" && (await place.keepDoubt(!isIntact)),
+    onConfirmed: () => place.clearDoubt().catch(() => undefined),
+    rules: role.state,
     activate: writer !== undefined && state !== "current" ? activate : undefined,
   });
   if (!(await place.hasMarker())) await place.mark();

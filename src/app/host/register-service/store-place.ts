@@ -20,6 +20,8 @@ export class StorePlace {
   readonly #marker: string;
   /** The id of the current store. It is beside the keys, since any part of the data may return. */
   readonly #idFile: string;
+  /** The store may be an old copy. The file is among the data that were lost, so it is hidden if those return. */
+  readonly #doubt: string;
   /** The operator's consent to continue with what this store has. */
   readonly #consent: string;
 
@@ -30,6 +32,7 @@ export class StorePlace {
     const name = group.slice(0, 16);
     this.directory = join(dataDirectory, "registers", name);
     this.#marker = join(dataDirectory, `registers-${name}`);
+    this.#doubt = `${this.#marker}.doubted`;
     this.#idFile = join(keysDirectory, `registers-${name}`);
     this.#consent = join(this.directory, "lost");
   }
@@ -44,6 +47,17 @@ export class StorePlace {
 
   mark(): Promise<void> {
     return replaceFile(this.#marker, "");
+  }
+
+  /** Records a new doubt durably. Returns whether there is one, from this start or an earlier one. */
+  async keepDoubt(isNew: boolean): Promise<boolean> {
+    const isKnown = await exists(this.#doubt);
+    if (isNew && !isKnown) await replaceFile(this.#doubt, "");
+    return isNew || isKnown;
+  }
+
+  async clearDoubt(): Promise<void> {
+    await removeIfPresent(this.#doubt);
   }
 
   hasConsent(): Promise<boolean> {

@@ -155,10 +155,14 @@ export class ContentManager {
     const { archive, fetcher, sources, store } = this.#deps;
     if (archive.directoriesFrom === 0) return "complete";
     const isStopped = (): boolean => signal.aborted || fetcher.isStopped;
-    const request = httpNodeRequest(signal);
-    return new PastDirectories({ state: store.state, archive, sources, request, isStopped }).fetch(
-      heights,
-    );
+    return new PastDirectories({
+      state: store.state,
+      archive,
+      sources,
+      request: httpNodeRequest,
+      isStopped,
+      signal,
+    }).fetch(heights);
   }
 
   /**

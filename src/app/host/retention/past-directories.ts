@@ -1,8 +1,8 @@
-import { type Digest, limits } from "../../../core/base/index.ts";
+import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import { type DirectoryNode, nodeDigest, readNode, stateKeys } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { getBulk } from "../../shared/api/index.ts";
-import { defaultTimeoutMs } from "../../shared/http/index.ts";
+import { type Attempt, failOver, longResponse, TrialSchedule } from "../../shared/http/index.ts";
 import type { Archive } from "../store/index.ts";
 import { HeightWalker } from "./height-walker.ts";
 
@@ -10,11 +10,14 @@ import { HeightWalker } from "./height-walker.ts";
 const heightsPerGroup = 256;
 /** Nodes in one request. Even the largest ones fit into one response. */
 const nodesPerRequest = 256;
+/** Milliseconds without progress after which a further source is asked. */
+const stallMs = 2000;
 
 /** Requests nodes from one source. The caller verifies them. */
 export type NodeRequest = (
   source: string,
   roots: ReadonlySet<Digest>,
+  attempt: Attempt,
 ) => AsyncIterable<{ readonly bytes: Uint8Array }>;
 
 /**
@@ -29,13 +32,13 @@ interface PastDirectoriesDeps {
   readonly sources: () => readonly string[];
   readonly request: NodeRequest;
   readonly isStopped: () => boolean;
+  /** Aborts the running requests. */
+  readonly signal?: AbortSignal;
 }
 
-/** Returns a {@link NodeRequest} over HTTP, which `signal` aborts. */
-export function httpNodeRequest(signal: AbortSignal): NodeRequest {
-  const limitsOfRequest = { timeoutMs: defaultTimeoutMs, deadlineMs: 4 * defaultTimeoutMs, signal };
-  return (source, roots) => getBulk(source, "nodes", roots, limitsOfRequest);
-}
+/** Requests nodes over HTTP. */
+export const httpNodeRequest: NodeRequest = (source, roots, attempt) =>
+  getBulk(source, "nodes", roots, { ...longResponse, ...attempt });
 
 /**
  * Fetches the directory nodes of past heights, as far as other hosts have them. A host lacks them if it dropped those
@@ -45,6 +48,9 @@ export class PastDirectories {
   readonly #deps: PastDirectoriesDeps;
   /** Sources that failed or sent a wrong node. Bound: the sources of this host. */
   readonly #failed = new Set<string>();
+  /** Sources that another one has outpaced. Bound: the same. */
+  readonly #slow = new Set<string>();
+  readonly #trials = new TrialSchedule();
 
   constructor(deps: PastDirectoriesDeps) {
     this.#deps = deps;
@@ -92,18 +98,36 @@ export class PastDirectories {
 
   /** Fetches the nodes on `stack` and their missing descendants, depth first. Returns how many it stored. */
   async #fetchBelow(stack: Digest[]): Promise<number> {
-    const { sources, isStopped } = this.#deps;
+    const { isStopped } = this.#deps;
     let stored = 0;
     while (stack.length > 0 && !isStopped()) {
       const roots = stack.splice(-nodesPerRequest);
       const wanted = new Set(roots.filter((root) => !this.#isIntact(root)));
       const count = wanted.size;
-      for (const source of sources())
-        if (wanted.size > 0 && !this.#failed.has(source))
-          await this.#fetchFrom(source, wanted, stack);
+      if (count > 0) await this.#fetchFromAny(wanted, stack);
       stored += count - wanted.size;
     }
     return stored;
+  }
+
+  async #fetchFromAny(wanted: Set<Digest>, stack: Digest[]): Promise<void> {
+    const { sources, state, signal } = this.#deps;
+    const usable = sources().filter((source) => !this.#failed.has(source));
+    await failOver(
+      usable.toSorted((a, b) => Number(this.#slow.has(a)) - Number(this.#slow.has(b))),
+      {
+        request: async (source, attempt) => {
+          await this.#fetchFrom(source, attempt, { wanted, stack });
+          if (wanted.size > 0) throw new CodedError("NOT_FOUND", "it lacks some nodes");
+        },
+        stallMs,
+        trials: this.#trials,
+        onSlow: (source) => this.#slow.add(source),
+        signal,
+        // Only a stop rejects.
+      },
+    ).catch(() => undefined);
+    await state.drained();
   }
 
   #isIntact(root: Digest): boolean {
@@ -112,25 +136,26 @@ export class PastDirectories {
   }
 
   /** Stores the nodes that a source sends, removes them from `wanted`, and pushes their missing children. */
-  async #fetchFrom(source: string, wanted: Set<Digest>, stack: Digest[]): Promise<void> {
+  async #fetchFrom(
+    source: string,
+    attempt: Attempt,
+    { wanted, stack }: { readonly wanted: Set<Digest>; readonly stack: Digest[] },
+  ): Promise<void> {
     const { state, archive, request, isStopped } = this.#deps;
-    const entries: (readonly [string, Uint8Array])[] = [];
+    const requested = new Set(wanted);
     try {
-      for await (const { bytes } of request(source, new Set(wanted))) {
+      for await (const { bytes } of request(source, requested, attempt)) {
         const root = nodeDigest(bytes);
         const node = readNode(bytes);
-        if (!node.ok || !wanted.delete(root)) {
-          this.#failed.add(source);
-          break;
-        }
-        entries.push([stateKeys.node(root), Buffer.from(bytes)]);
+        if (!node.ok || !requested.has(root)) return void this.#failed.add(source);
+        // Another attempt may have stored it.
+        if (isStopped() || !wanted.delete(root)) continue;
+        state.write([[stateKeys.node(root), Buffer.from(bytes)]]);
         stack.push(...childrenOf(node.value).filter((child) => !archive.nodes(child)));
       }
     } catch {
-      this.#failed.add(source);
+      if (!attempt.signal.aborted) this.#failed.add(source);
     }
-    if (!isStopped()) state.write(entries);
-    await state.drained();
   }
 }
 

@@ -5,11 +5,11 @@ import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 
 /** Shortest and longest sleep before the next blob is due, milliseconds. */
 const pauseMs = { min: 5, max: 60_000 };
-/** Progress is stored after this many blobs. */
-const saveProgressEvery = 256;
+/** Progress is stored this often, and at a stop; milliseconds. */
+const saveEveryMs = 10_000;
 
 export interface ScrubberDeps {
-  readonly blobs: Pick<BlobStore, "all" | "lend" | "cold">;
+  readonly blobs: Pick<BlobStore, "all" | "suspects">;
   readonly state: StateStore;
   /** Stops the host, because its state can no longer be read or written. */
   readonly fail: (error: unknown) => Promise<void>;
@@ -22,8 +22,8 @@ function digestFraction(digest: Digest): number {
 
 /**
  * Reads every stored blob once per period, in digest order and spread evenly over the period. This finds damage in
- * files that no client requests, while other hosts still have good copies. Nothing is read if the content is in a
- * bucket, because the storage service protects against damage.
+ * files that no client requests, while other hosts still have good copies. The repair queue takes over
+ * what is damaged.
  */
 export class Scrubber {
   readonly #deps: ScrubberDeps;
@@ -37,8 +37,7 @@ export class Scrubber {
   }
 
   start(): void {
-    if (this.#periodMs > 0 && this.#deps.blobs.cold === undefined)
-      this.#running = this.#run().catch((error) => this.#deps.fail(error));
+    if (this.#periodMs > 0) this.#running = this.#run().catch((error) => this.#deps.fail(error));
   }
 
   async stop(): Promise<void> {
@@ -66,14 +65,21 @@ export class Scrubber {
     passStart: { readonly from: number; readonly sinceMs: number },
   ): Promise<void> {
     const { blobs, state } = this.#deps;
-    let count = 0;
-    for await (const { digest, size } of blobs.all(after)) {
-      await this.#waitUntilDue(passStart, digestFraction(digest));
-      if (this.#stop.signal.aborted) return;
-      await this.#read(digest, size);
-      if (++count % saveProgressEvery === 0) state.write([[stateKeys.scrubbed, fromHex(digest)]]);
+    const save = (digest: Digest | undefined): void =>
+      state.write([[stateKeys.scrubbed, digest && fromHex(digest)]]);
+    const { signal } = this.#stop;
+    let last = after;
+    let savedMs = performance.now();
+    for await (const blob of blobs.all(after)) {
+      await this.#waitUntilDue(passStart, digestFraction(blob.digest));
+      if (!signal.aborted) await blobs.suspects.scrub(blob, signal);
+      if (signal.aborted) return last === after ? undefined : save(last);
+      last = blob.digest;
+      if (performance.now() < savedMs + saveEveryMs) continue;
+      savedMs = performance.now();
+      save(last);
     }
-    state.write([[stateKeys.scrubbed, undefined]]);
+    save(undefined);
   }
 
   /** Waits until the blobs at `fraction` of the digest space are due. */
@@ -87,17 +93,6 @@ export class Scrubber {
       if (remainingMs <= 0 || this.#stop.signal.aborted) return;
       const ms = Math.min(pauseMs.max, Math.max(pauseMs.min, remainingMs));
       await sleep(ms, undefined, { signal: this.#stop.signal, ref: false }).catch(() => undefined);
-    }
-  }
-
-  /** A damaged blob becomes a suspect, which the repair queue takes over. */
-  async #read(digest: Digest, size: number): Promise<void> {
-    try {
-      const range = { start: 0, end: size, isAhead: false };
-      for await (const _ of this.#deps.blobs.lend(digest, range))
-        if (this.#stop.signal.aborted) return;
-    } catch {
-      // Any other blob is read again in the next pass.
     }
   }
 }

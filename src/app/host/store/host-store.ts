@@ -1,14 +1,6 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
-import {
-  type Author,
-  assert,
-  bigEndian,
-  defined,
-  detachView,
-  type Result,
-  unreachable,
-} from "../../../core/base/index.ts";
+import { type Author, assert, bigEndian, defined, unreachable } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { LogRecord, Protocol, RecordName } from "../../../core/consensus/index.ts";
 import {
@@ -54,7 +46,7 @@ import { LogIndex } from "./log/log-index.ts";
 import { readNamedRecords } from "./log/named-records.ts";
 import { PastBatches } from "./log/past-batches.ts";
 import { decodeLogPosition, encodeLogPosition, isBefore } from "./log/positions.ts";
-import { RestartRecords } from "./log/restart-records.ts";
+import { readLog } from "./log/read-log.ts";
 import { lastCertified, lastDue, readMirrorState } from "./stored-state.ts";
 
 /** A peer's request that is served from the write-ahead log. */
@@ -358,7 +350,15 @@ export class HostStore {
         `the state in ${join(this.#directory, "state")} cannot be decoded: ${decoded.error.detail}`,
       );
     const state = decoded?.value ?? initialState(network);
-    const { records, partsUntil } = await this.#readLog(network.consensus, state.commit.index);
+    const { records, partsUntil, lastBatch } = await readLog({
+      log: this.#log,
+      from: decodeLogPosition(this.state.get(logKeys.replayFrom)),
+      index: this.#index,
+      protocol: network.consensus,
+      executed: state.commit.index,
+      isWriter: this.#isWriter,
+    });
+    this.#recoveredUntil = lastBatch;
     // A sole writer has no peer to query after a failed write. It sent only what it had synced, so the guard and the
     // log decide alone.
     const mustQueryPeers =
@@ -384,48 +384,6 @@ export class HostStore {
       guard: this.#guard,
       maySign,
     };
-  }
-
-  async #readLog(protocol: Protocol, executed: number): Promise<RestartRecords["all"]> {
-    const records = new RestartRecords(protocol, executed);
-    let last = executed;
-    for await (const logged of this.#log.scan(
-      decodeLogPosition(this.state.get(logKeys.replayFrom)),
-    )) {
-      const record = this.#unwrapRecord(protocol.readRecord(logged.type, detachView(logged.bytes)));
-      if (record === undefined) break;
-      const { batch } = record;
-      if (batch !== undefined && batch.index > executed) {
-        if (!this.#continues(last, batch)) break;
-        last = batch.index;
-      }
-      this.#index.add(record, logged.position, executed);
-      records.add(record);
-    }
-    this.#recoveredUntil = last;
-    return records.all;
-  }
-
-  /**
-   * Whether a logged batch follows the one with the index `last`. If the state was lost or rewound, the log may skip
-   * batches, or go on with a later epoch, whose parts have other names here. This host then requests batches from peers.
-   */
-  #continues(last: number, batch: NonNullable<LogRecord["batch"]>): boolean {
-    return batch.index === last + 1 && (this.#isWriter || this.#index.hasParts(batch));
-  }
-
-  /**
-   * Unwraps a decoded record. Its checksum is valid, so this program wrote it. If the state was lost, an undecodable
-   * record may belong to a later epoch with another algorithm: a follower stops reading there, and fetches from peers.
-   * For a writer it means that the log is damaged.
-   */
-  #unwrapRecord(result: Result<LogRecord>): LogRecord | undefined {
-    if (result.ok) return result.value;
-    if (!this.#isWriter) return undefined;
-    throw new StorageError(
-      "STORAGE_LOG_CORRUPT",
-      `a record of the write-ahead log cannot be decoded: ${result.error.detail}`,
-    );
   }
 
   /** Whether this host has signed a split, and its certified state is the one with which the new group begins. */

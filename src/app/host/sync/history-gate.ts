@@ -1,6 +1,6 @@
 import { type Digest, ok, type Result } from "../../../core/base/index.ts";
 import { read } from "../../../core/codec/index.ts";
-import { lineageOf, type Network } from "../../../core/committee/index.ts";
+import { consensusVerifier, lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { Outcome } from "../../../core/sync/index.ts";
 import { isLogCorruption } from "../../../io/ports/index.ts";
@@ -76,7 +76,7 @@ export class HistoryGate {
     const point = { index: after, digest };
     const end = this.#epochs.find(({ parent }) => parent?.network === network)?.parent?.at.commit;
     const verified = consensus.verifyRange(response.value.range, point, {
-      verifier: this.#verifier,
+      verifier: consensusVerifier(network, this.#verifier),
       ...(end === undefined ? {} : { until: end }),
     });
     if (!verified.ok || verified.value.batches.length === 0) {

@@ -230,6 +230,16 @@ export const refoundingBaseEndpoint: Endpoint<NoParams, Uint8Array> = {
   parse: ok,
 };
 
+/** Takes an administrator's request. Returns the keys and addresses with which a refounding can keep this writer, as CBOR. */
+export const refoundingKeysEndpoint: Endpoint<NoParams, Uint8Array> = {
+  method: "POST",
+  isIdempotent: true,
+  route: "/.smalti/v1/refounding/keys",
+  url: () => "/.smalti/v1/refounding/keys",
+  replyBytesMax: () => limits.messageBytesMax,
+  parse: ok,
+};
+
 /** Takes a list of hops, which may be empty. Returns the newest `epoch` that the host then knows. Since 0.4.0. */
 export const pushHopsEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",

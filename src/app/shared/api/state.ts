@@ -64,6 +64,8 @@ export interface HostStatus {
   readonly view: number | undefined;
   readonly peers: readonly string[];
   readonly isSigning: boolean | undefined;
+  /** Digest of the hop that opened its epoch; `undefined` in the first one. */
+  readonly opening?: string | undefined;
   /** A writer's opinions on the others by name: its row of the matrix. Convicted hosts are `corrupt`. */
   readonly opinions: Readonly<Record<string, string>> | undefined;
   /** Why a writer does not sign, or what a reader waits for. */

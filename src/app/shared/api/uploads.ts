@@ -3,12 +3,12 @@
 
 import { type Digest, isDigest, limits } from "../../../core/base/index.ts";
 import { isNatural, type JsonObject, objectsIn } from "../http/index.ts";
-import { type Endpoint, type NoParams, query } from "./endpoint.ts";
+import { type Endpoint, query } from "./endpoint.ts";
 import { bytesIn, jsonBytesMax, mapObject, parseObject } from "./parse.ts";
 
 /** What a writer lacks of an update. */
 export type UploadState =
-  | { readonly state: "ordered" | "needs-changes" }
+  | { readonly state: "ordered" | "needs-changes" | "checking" }
   | {
       readonly state: "open";
       /** One bit for each distinct blob of the change list, in its order, lowest bit first. */
@@ -18,7 +18,7 @@ export type UploadState =
     };
 
 function readUploadState({ state, missing, partial }: JsonObject): UploadState | undefined {
-  if (state === "ordered" || state === "needs-changes") return { state };
+  if (state === "ordered" || state === "needs-changes" || state === "checking") return { state };
   const bits = bytesIn(missing);
   if (state !== "open" || bits === undefined) return undefined;
   const rows = objectsIn(partial, limits.bulkDigestsMax).flatMap(({ digest, bytes }) =>
@@ -30,17 +30,19 @@ function readUploadState({ state, missing, partial }: JsonObject): UploadState |
 /**
  * Takes two frames, the signed update and a relay ticket that may be empty, and then any of its blobs, the change list
  * first. Submits the update once it is complete. Returns what is still missing, with `missing` in base64; `undefined`
- * to clients if that is malformed.
+ * to clients if that is malformed. With `check`, a sole writer first reads the blobs that it has, and responds with
+ * `checking` every few seconds until it is through.
  */
-export const uploadEndpoint: Endpoint<NoParams, UploadState | undefined> = {
-  method: "POST",
-  isIdempotent: true,
-  route: "/.smalti/v1/uploads",
-  url: () => "/.smalti/v1/uploads",
-  requestType: "application/vnd.smalti.stream",
-  replyBytesMax: jsonBytesMax,
-  parse: (body) => mapObject(body, readUploadState),
-};
+export const uploadEndpoint: Endpoint<{ readonly check?: 1 | undefined }, UploadState | undefined> =
+  {
+    method: "POST",
+    isIdempotent: true,
+    route: "/.smalti/v1/uploads",
+    url: ({ check }) => `/.smalti/v1/uploads${query({ check })}`,
+    requestType: "application/vnd.smalti.stream",
+    replyBytesMax: jsonBytesMax,
+    parse: (body) => mapObject(body, readUploadState),
+  };
 
 /**
  * Takes one frame, a relay ticket, and then the change list and blobs of an update that is still being uploaded. Without

@@ -11,7 +11,6 @@ interface Queue {
 /** What ends the wait of a task for its turn. It then rejects with a {@link BusyError}. */
 interface Wait {
   readonly signal?: AbortSignal | undefined;
-  readonly timeoutMs?: number | undefined;
 }
 
 /**
@@ -41,10 +40,9 @@ export class FairQueue<Key> {
     }
   }
 
-  #wait(queue: Queue, size: number, { signal, timeoutMs }: Wait): Promise<void> {
+  #wait(queue: Queue, size: number, { signal }: Wait): Promise<void> {
     return new Promise((resolve, reject) => {
       const end = (settle: () => void): void => {
-        clearTimeout(timer);
         signal?.removeEventListener("abort", giveUp);
         settle();
       };
@@ -54,7 +52,6 @@ export class FairQueue<Key> {
         end(() => reject(new BusyError()));
         this.#startWaiting(queue);
       };
-      const timer = timeoutMs === undefined ? undefined : setTimeout(giveUp, timeoutMs);
       queue.waiting.push(task);
       if (signal?.aborted === true) giveUp();
       else signal?.addEventListener("abort", giveUp);

@@ -86,10 +86,20 @@ function identify(
       "stop the host that listens there, and run the right one: smalti start",
       host,
     );
+  if (isInRivalEpoch(report, network))
+    return conclusion(
+      "host-mismatch",
+      `${host} is in another epoch ${network.epoch}: it has accepted another refounding`,
+      "keep the hosts of one refounding, and replace the others by hosts with new homes",
+      host,
+    );
   // A reader chooses its name, and could pose as a writer.
   const name = member?.name ?? `${report.moniker} (${url})`;
   return { ...seen, name, report, symptoms: symptomsIn(report, member && network) };
 }
+
+const isInRivalEpoch = ({ epoch, opening }: SelfReport, network: Network): boolean =>
+  epoch === network.epoch && opening !== undefined && opening !== network.opening;
 
 /** Adds what the status of a writer implies, since an earlier release or epoch does not say so. */
 function symptomsIn(
@@ -154,14 +164,15 @@ function* quorumFindings(
   const able = writers.filter(({ symptoms }) => !stopsVotes(symptoms)).length;
   const count = `${able} of ${n} writers can order and store updates, and the quorum is ${quorum}`;
   const next = "cure the warnings about the writers";
+  const recover = `${next}; if their addresses have changed, list the new ones as [[peer]] on each host; if they are lost for good: smalti epoch refound --help`;
   if (writers.length === 0)
     yield conclusion(
       "publishing-halted",
       `no writer of epoch ${epoch} responds, so nothing can be published from here; that epoch may have ended`,
-      `if the committee may have changed, name any running host with --from; otherwise ${next}`,
+      `if the committee may have changed, name any running host with --from; otherwise ${recover}`,
     );
   else if (able < quorum)
-    yield conclusion("publishing-halted", `nothing new can be published: ${count}`, next);
+    yield conclusion("publishing-halted", `nothing new can be published: ${count}`, recover);
   else if (able === quorum && able < n)
     yield conclusion("no-spare-writer", `one more failure stops publishing: ${count}`, next);
 }

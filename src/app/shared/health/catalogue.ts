@@ -69,7 +69,7 @@ const symptomKinds = {
     cure: "on that host, run: smalti fsck --repair; if no host has the files: smalti publish DIR TREE --checksum",
   },
   "bucket-failing": {
-    cure: "on that host, correct [blobs] s3 or its credentials; its log has the cause",
+    cure: "on that host, correct [blobs] s3, its credentials or their rights; for the cause, run: smalti blobs show",
   },
   "registers-missing": {
     cure: "mount or restore data and data/registers on that host; if the committee has just changed, start the removed writers",
@@ -134,6 +134,7 @@ const conclusionKinds = {
   "writer-convicted": ["warning", "confirmed"],
   "link-down": ["warning", "reported"],
   "http-blocked": ["warning", "reported"],
+  "upload-stalled": ["warning", "verified"],
   "clock-wrong": ["warning", "reported"],
   "update-slow": ["warning", "confirmed"],
   "host-behind": ["warning", "reported"],
@@ -202,9 +203,26 @@ const verdicts = {
 } as const;
 const rankOf = ({ severity }: HealthFinding): number => Object.keys(verdicts).indexOf(severity);
 
-/** Sorts findings, the worst first. */
-export const bySeverity = (findings: readonly HealthFinding[]): readonly HealthFinding[] =>
-  [...findings].sort((a, b) => rankOf(a) - rankOf(b));
+/** Commands whose effect a quorum must order. */
+const orderedCommand =
+  /smalti (member (?!plan|ls)|epoch (end|upgrade|switch)|publish |publisher (?!ls)|key (?!ls|show)|embargo (?!ls)|opinion appeal)/;
+
+/** Keeps the steps of a cure up to the first one that needs a quorum. */
+function withoutQuorum(finding: HealthFinding): HealthFinding {
+  const steps = finding.next.split("; ");
+  const first = steps.findIndex((step) => orderedCommand.test(step));
+  if (first < 0) return finding;
+  const possible = steps.slice(0, first).filter((step) => !/^(if|once) /.test(step));
+  return { ...finding, next: [...possible, "restore the quorum, and check again"].join("; ") };
+}
+
+/** Sorts findings, the worst first. Every report passes here, so none recommends a command that cannot succeed. */
+export function bySeverity(findings: readonly HealthFinding[]): readonly HealthFinding[] {
+  const isHalted = findings.some(({ code }) => code === "publishing-halted");
+  return (isHalted ? findings.map(withoutQuorum) : [...findings]).sort(
+    (a, b) => rankOf(a) - rankOf(b),
+  );
+}
 
 /** Returns the verdict on a set of findings. */
 export const healthVerdict = (findings: readonly HealthFinding[]): HealthVerdict =>

@@ -33,6 +33,7 @@ function reportSchema() {
     peers: names,
     isOverdue: v.optional(v.boolean()),
     isSigning: v.optional(v.boolean()),
+    opening: v.optional(v.string()),
     opinions: v.optional(v.record(v.string(), v.string())),
     protocol: v.optional(v.object({ version: natural, supported: natural })),
     /** Releases before 0.4.0 have none. */

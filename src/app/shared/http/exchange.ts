@@ -4,6 +4,9 @@ import { resolver } from "../../../io/dial/index.ts";
 import { createHttpAgent, createHttpsAgent, type DialLimits } from "./agents.ts";
 import { currentBandwidth } from "./bandwidth.ts";
 import { authHeaderFor } from "./credentials.ts";
+import type { Progress } from "./progress.ts";
+import type { RateLimiter } from "./rate-limiter.ts";
+import { type Body, isStream, sendBody } from "./send-body.ts";
 import { readInBulk } from "./shared-read-buffer.ts";
 import { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";
 
@@ -17,10 +20,11 @@ export interface HttpResponse {
 export interface HttpRequest {
   readonly method: string;
   readonly headers: Record<string, string>;
-  readonly body: Uint8Array | string | AsyncIterable<Uint8Array> | undefined;
+  readonly body: Body | undefined;
   /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits forever. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
+  readonly progress?: Progress | undefined;
   /** Whether the server may be in a private network. False turns on the SSRF guard. */
   readonly allowPrivate: boolean;
   /** Whether repeating the request has no further effect. */
@@ -125,19 +129,17 @@ async function prepareRequest(url: string, request: HttpRequest): Promise<() => 
   return () => https.request(url, { ...options, agent });
 }
 
-function isStream(body: HttpRequest["body"]): body is AsyncIterable<Uint8Array> {
-  return body !== undefined && typeof body !== "string" && !(body instanceof Uint8Array);
-}
-
 /** The number of interim (1xx) responses after which a request fails. */
 const interimMax = 16;
 
 function awaitResponse(
   outgoing: ClientRequest,
-  { body, timeoutMs }: HttpRequest,
+  { body, timeoutMs, progress }: HttpRequest,
 ): Promise<HttpResponse> {
   const { inbound } = currentBandwidth();
-  return new Promise((resolve, reject) => {
+  let onSent = (): void => undefined;
+  const sent = new Promise<void>((resolve) => (onSent = resolve));
+  const responding = new Promise<HttpResponse>((resolve, reject) => {
     const onTimeout = (): void =>
       void outgoing.destroy(new CodedError("SILENT", `no response within ${timeoutMs} ms`));
     let headTimer: NodeJS.Timeout | undefined;
@@ -167,45 +169,34 @@ function awaitResponse(
       clearTimeout(headTimer);
       outgoing.off("timeout", onTimeout).off("finish", startTimer);
       abortWhenIdle(response, timeoutMs);
-      if (inbound.bytesPerSecond === 0) readInBulk(response);
-      else response[Symbol.asyncIterator] = () => inbound.pace(response.iterator());
+      measureAndPace(response, progress, inbound);
       // A server that responds before it has received the whole body does not want the rest. Node sends no more of it.
       response.once("end", () => {
         if (!outgoing.writableFinished) outgoing.destroy();
       });
       resolve({ statusCode: response.statusCode ?? 0, headers: response.headers, body: response });
     });
-    const pieces = paceBody(body, outgoing);
-    if (!isStream(pieces)) outgoing.end(pieces);
-    else sendBody(pieces, outgoing).catch((error: Error) => void outgoing.destroy(error));
+    sendBody(body, outgoing, progress).then(onSent, (error: Error) => void outgoing.destroy(error));
   });
+  if (progress !== undefined)
+    void sent.then(() => progress.waitFor(responding)).catch(() => undefined);
+  return responding;
 }
 
-/** Applies the current rate limit to the body of a request. */
-function paceBody(body: HttpRequest["body"], outgoing: ClientRequest): HttpRequest["body"] {
-  const { outbound } = currentBandwidth();
-  if (body === undefined || outbound.bytesPerSecond === 0) return body;
-  if (isStream(body)) return outbound.pace(body);
-  const bytes = typeof body === "string" ? Buffer.from(body) : body;
-  outgoing.setHeader("content-length", bytes.length);
-  return outbound.pace([bytes]);
-}
-
-/**
- * Sends a streamed body. Pulls the next piece only once the kernel has the last one, so the pieces may share a buffer.
- */
-async function sendBody(body: AsyncIterable<Uint8Array>, outgoing: ClientRequest): Promise<void> {
-  let wake: () => void = () => undefined;
-  outgoing.once("close", () => wake());
-  for await (const piece of body) {
-    if (outgoing.destroyed) return;
-    await new Promise<void>((done) => {
-      wake = done;
-      outgoing.write(piece, () => done());
-    });
-    if (outgoing.destroyed) return;
-  }
-  outgoing.end();
+/** Replaces the iterator of a body. Time in which our own rate limit holds it back is not the server's. */
+function measureAndPace(
+  response: IncomingMessage,
+  progress: Progress | undefined,
+  inbound: RateLimiter,
+): void {
+  const isPaced = inbound.bytesPerSecond > 0;
+  if (!isPaced) readInBulk(response);
+  if (!isPaced && progress === undefined) return;
+  const arriving = { [Symbol.asyncIterator]: response[Symbol.asyncIterator].bind(response) };
+  response[Symbol.asyncIterator] = () => {
+    const measured = progress?.track<Buffer>(arriving, (response.statusCode ?? 0) >= 300);
+    return measured === undefined || isPaced ? inbound.pace(measured ?? arriving) : measured;
+  };
 }
 
 /**

@@ -1,5 +1,6 @@
 import { setMaxListeners } from "node:events";
 import { CodedError } from "../../../core/base/index.ts";
+import { stragglerMs } from "./hedging.ts";
 
 /** Decides which hosts a {@link fanOut} contacts, and when enough of them have responded. */
 export interface HostSelector<Host> {
@@ -66,6 +67,8 @@ export interface FanOutOptions<Host, T> {
   readonly hedgeMs?: number | undefined;
   /** Time after which the fan-out ends if too few hosts have responded, milliseconds. */
   readonly timeoutMs?: number;
+  /** Whether to give up on the last hosts long after most have responded or failed. All must be contacted at once. */
+  readonly cutsStragglers?: boolean;
   /** How long to wait for further responses once there are enough, milliseconds. */
   readonly graceMs?: (responses: ReadonlyMap<Host, T>) => number;
   /** How long pending requests continue after the result is known, so that all hosts receive them, milliseconds. */
@@ -115,6 +118,7 @@ class FanOut<Host, T> {
   readonly #pending = new Set<Host>();
   /** Functions that cancel the pending timers. Bound: one per request in flight. */
   readonly #timers: (() => void)[] = [];
+  readonly #startedMs = performance.now();
   #isOver = false;
   #resolve: (result: FanOutResult<Host, T>) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
@@ -150,6 +154,13 @@ class FanOut<Host, T> {
     const { selector } = this.#options;
     if (!selector.isDone) for (const host of selector.next()) this.#send(host);
     if (this.#pending.size === 0) this.#end();
+    else if (this.#options.cutsStragglers === true) this.#limitStragglers();
+  }
+
+  #limitStragglers(): void {
+    const ended = this.#responses.size + this.#errors.size;
+    const ms = stragglerMs(ended, this.#pending.size, performance.now() - this.#startedMs);
+    if (ms !== undefined) this.#startTimer(ms, () => this.#end());
   }
 
   /** Contacts another host for each one that has not responded within `hedgeMs`, as long as hosts are left. */

@@ -4,7 +4,8 @@
  * Read `request.ts` first: `sendRequest`, `getBytes`, `getJsonObject` and the bulk format. `exchange.ts` and
  * `agents.ts` are the transport below it. To call a route of a host, use `app/shared/api`.
  *
- * - `fanOut` sends a request to several hosts, with hedging.
+ * - `failOver` makes every request to one of several parties, by the rule in `hedging.ts`.
+ * - `fanOut` sends a request to several hosts at once, until enough have responded.
  * - `PeerBackoff` applies exponential backoff to hosts that failed; `minimum-rate.ts` aborts slow transfers.
  * - `withBandwidth` limits the rate of all requests within it, by a `RateLimiter` for each direction.
  * - `ssrf-guard.ts` keeps URLs that others chose out of private networks (SSRF).
@@ -28,18 +29,21 @@ export {
   writeItemHeader,
 } from "./blob-stream.ts";
 export { borrowPieces, freeBuffer } from "./borrowed-buffers.ts";
-export { failOver, isBusy } from "./busy-retry.ts";
 export { authHeaderFor, extractCredentials } from "./credentials.ts";
 export { discardBody, exchange, type HttpResponse } from "./exchange.ts";
+export { type Attempt, type FailOverOptions, failOver, isBusy } from "./fail-over.ts";
 export { fanOut, type HostSelector, OrderedSelector } from "./fan-out.ts";
+export { TrialSchedule } from "./hedging.ts";
 export {
   enforceMinimumRate,
   isTooSlow,
+  longResponse,
+  lowestRate,
   type MinimumRate,
   minBytesPerMs,
-  slowLink,
 } from "./minimum-rate.ts";
 export { PeerBackoff } from "./peer-backoff.ts";
+export type { Progress } from "./progress.ts";
 export type { RateLimiter } from "./rate-limiter.ts";
 export {
   type BulkItem,

@@ -1,14 +1,14 @@
 import { CodedError } from "../../../core/base/index.ts";
 import { transferClock } from "./bandwidth.ts";
 
-/** Minimum transfer rate (64 kB/s). A slower server is replaced. */
+/** 64 kB/s. A slower server is compared with another one at once. */
 export const minBytesPerMs = 64;
 
-/**
- * Detects a slow local link. A slow source is normally dropped quickly in favour of another. Once this many `sources`
- * have been slow, our own link is the likely cause, and slow sources are tolerated for `ms` milliseconds.
- */
-export const slowLink = { sources: 2, ms: 600_000 } as const;
+/** Below this rate, a transfer fails even if no other server is faster. */
+export const lowestRate: MinimumRate = { bytesPerMs: 1, lagMs: 15_000 };
+
+/** The limits of a response that may take any time, as long as it does not trickle. */
+export const longResponse = { deadlineMs: 2 ** 31 - 1, minimumRate: lowestRate } as const;
 
 /** Whether a transfer failed because data arrived too slowly. An idle timeout has another code. */
 export function isTooSlow(error: unknown): boolean {

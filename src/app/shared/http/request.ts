@@ -4,6 +4,8 @@ import { setTransferTimeout } from "./bandwidth.ts";
 import { borrowPieces } from "./borrowed-buffers.ts";
 import { exchange, type HttpResponse } from "./exchange.ts";
 import { enforceMinimumRate, type MinimumRate } from "./minimum-rate.ts";
+import type { Progress } from "./progress.ts";
+import type { Body } from "./send-body.ts";
 import { splitRecords } from "./split-records.ts";
 
 /** A server responded with an error, or with something other than what was requested. */
@@ -25,8 +27,6 @@ export function hasLocalCode(error: unknown, code: string): boolean {
 
 /** The default idle timeout: a request fails after this many milliseconds without a byte. */
 export const defaultTimeoutMs = 15_000;
-
-type Body = Uint8Array | string | AsyncIterable<Uint8Array>;
 
 /**
  * Guards against server-side request forgery (SSRF): returns true if the server of this URL may be in a private
@@ -56,6 +56,8 @@ export interface RequestOptions {
   /** Called with 0 for the headers, then with the length of each piece that `minimumRate` checks. */
   readonly onProgress?: ((bytes: number) => void) | undefined;
   readonly signal?: AbortSignal;
+  /** The attempt of a `failOver` that this request belongs to. */
+  readonly progress?: Progress | undefined;
   /** Required where untrusted parties choose the URL. By default, every server may be in a private network. */
   readonly ssrfGuard?: SsrfGuard | undefined;
 }
@@ -71,6 +73,7 @@ export async function sendRequest(
     body: options.body,
     timeoutMs: options.timeoutMs ?? defaultTimeoutMs,
     signal: options.signal,
+    progress: options.progress,
     isIdempotent: options.isIdempotent ?? options.method !== "POST",
     allowPrivate: options.ssrfGuard?.(url) ?? true,
   });
@@ -320,7 +323,7 @@ export function writeBulkHeader(
 /** The limits of a bulk request. */
 export type BulkOptions = Pick<
   RequestOptions,
-  "timeoutMs" | "deadlineMs" | "minimumRate" | "onProgress" | "signal" | "ssrfGuard"
+  "timeoutMs" | "deadlineMs" | "minimumRate" | "onProgress" | "progress" | "signal" | "ssrfGuard"
 >;
 
 /**
@@ -352,6 +355,7 @@ export async function* requestBulk(
       body: JSON.stringify({ digests: [...digests], itemBytesMax, related: extra?.related }),
       timeoutMs,
       ssrfGuard,
+      progress: options.progress,
       signal: stop.signal,
     });
     yield* requestedOnly(

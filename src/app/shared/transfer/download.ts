@@ -1,10 +1,32 @@
 import type { Digest } from "../../../core/base/index.ts";
 import { blobRoute, callStreaming, getBulk } from "../api/index.ts";
-import { type BulkItem, borrowPieces, enforceMinimumRate } from "../http/index.ts";
-import type { TransferLimits } from "./source-ranking.ts";
+import {
+  type BulkItem,
+  borrowPieces,
+  enforceMinimumRate,
+  type MinimumRate,
+  type RequestOptions,
+} from "../http/index.ts";
+import type { Meter } from "./meter.ts";
 
 /** The longest delay of a timer, milliseconds. */
 const neverMs = 2 ** 31 - 1;
+
+/** A probe ends after this many bytes. */
+const sampleBytesMax = 64 * 1024 * 1024;
+
+/** How long to wait for a source. */
+export interface TransferLimits extends Pick<RequestOptions, "progress" | "signal" | "ssrfGuard"> {
+  /** Idle timeout, milliseconds. */
+  readonly timeoutMs: number;
+  readonly minimumRate: MinimumRate;
+  /** Milliseconds after which a bulk response is cut off. */
+  readonly deadlineMs?: number;
+  /** Receives the measurements of the transfer. */
+  readonly meter?: Meter | undefined;
+  /** Called with the length of each piece. */
+  readonly onBytes?: (bytes: number) => void;
+}
 
 /** Bytes of a blob from `start` to before `end`. */
 export interface BlobRange {
@@ -29,7 +51,7 @@ export async function downloadRange(
   source: string,
   { digest, size }: { readonly digest: Digest; readonly size: number },
   { start, end, isBorrowed = false }: BlobRange,
-  { meter, minimumRate, ...limits }: TransferLimits,
+  { meter, minimumRate, onBytes, ...limits }: TransferLimits,
 ): Promise<RangeResponse> {
   const isRange = (start > 0 && start < size) || end < size;
   const headers: Record<string, string> = isRange ? { range: `bytes=${start}-${end - 1}` } : {};
@@ -41,12 +63,28 @@ export async function downloadRange(
   });
   request?.onProgress(0);
   const arriving = isBorrowed ? borrowPieces(body) : body;
-  const pieces = enforceMinimumRate(arriving, minimumRate, request?.onProgress);
+  const pieces = enforceMinimumRate(arriving, minimumRate, (bytes) => {
+    request?.onProgress(bytes);
+    onBytes?.(bytes);
+  });
   const close = (): void => {
     request?.end();
     body.destroy();
   };
   return { start: isRange && statusCode === 206 ? start : 0, pieces, close };
+}
+
+/** Receives the beginning of a response, so that its source can be measured, and discards it. */
+export async function discardSample({ pieces, close }: RangeResponse): Promise<void> {
+  let bytes = 0;
+  try {
+    for await (const { length } of pieces) {
+      bytes += length;
+      if (bytes >= sampleBytesMax) return;
+    }
+  } finally {
+    close();
+  }
 }
 
 /**
@@ -65,12 +103,7 @@ export async function* downloadMany(
     readonly digests: ReadonlySet<Digest>;
     readonly itemBytesMax?: number;
   },
-  {
-    meter,
-    deadlineMs = neverMs,
-    onBytes,
-    ...limits
-  }: TransferLimits & { readonly onBytes?: (bytes: number) => void },
+  { meter, deadlineMs = neverMs, onBytes, ...limits }: TransferLimits,
 ): AsyncGenerator<BulkItem> {
   const request = meter?.begin();
   const onProgress = (bytes: number): void => {

@@ -1,11 +1,13 @@
 // Scenarios for the rules about evidence.
 
+import assert from "node:assert/strict";
 import {
   type Evidence,
   encodeEvidence,
   type ServedClaim,
 } from "../../../../src/core/accountability/index.ts";
 import { Author, defined } from "../../../../src/core/base/index.ts";
+import { signatureBinding } from "../../../../src/core/committee/index.ts";
 import { decodeStateBody } from "../../../../src/core/mirror/index.ts";
 import { configOf, signVote } from "../../../../src/core/pbft/index.ts";
 import { votingConfigOf } from "../../../../src/core/pipelined-pbft/index.ts";
@@ -90,6 +92,22 @@ export const evidenceScenarios: Readonly<Record<string, Scenario>> = {
   sequentialPbft: {
     genesis: { consensus: { algorithm: "pbft", parameters: {} } },
     play: (world) => accuse(world, conflictingVotes),
+  },
+  boundSignatures: {
+    play(world) {
+      refound(world);
+      accuse(world, (cast) => {
+        const bind = defined(signatureBinding(cast.network), "the network was refounded");
+        const signer: Cast["signer"] = (name) => {
+          const { publicKey, sign } = cast.signer(name);
+          return { publicKey, sign: (message) => sign(bind(message)) };
+        };
+        const evidence = misbehaviours.equivocation({ ...cast, signer });
+        assert.ok(evidence.kind === "consensus");
+        const proof = { ...evidence.proof, epoch: cast.network.epoch };
+        return { ...evidence, proof };
+      });
+    },
   },
   rivalEpochs: {
     play(world) {

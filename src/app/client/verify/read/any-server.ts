@@ -1,6 +1,13 @@
 import { CodedError } from "../../../../core/base/index.ts";
 import { headEndpoint, probe } from "../../../shared/api/index.ts";
-import { failOver, fanOut, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
+import {
+  failOver,
+  fanOut,
+  OrderedSelector,
+  type Progress,
+  ServerError,
+} from "../../../shared/http/index.ts";
+import { rememberSlow, serverMemory, slowLast } from "./server-memory.ts";
 import { quorumOf } from "./server-pool.ts";
 
 /** Milliseconds after which the request also goes to the next server. */
@@ -13,17 +20,21 @@ const pingMs = 1000;
 /**
  * Returns the first response to a request that any server can serve. Tries the next server when one fails or stays
  * silent for a second, and cancels the remaining requests at the end. Throws NO_SERVER, whose message and `cause` list
- * the errors of all servers.
+ * the errors of all servers. A request with a long response must pass `progress` on.
  */
 export async function requestAny<T>(
   servers: readonly string[],
-  request: (server: string, signal: AbortSignal) => Promise<T>,
+  request: (server: string, signal: AbortSignal, progress: Progress) => Promise<T>,
 ): Promise<{ readonly server: string; readonly response: T }> {
-  const { responses, errors } = await failOver<T>(servers, {
-    request: (server, { signal }) => request(server, signal),
-    hedgeMs,
+  const { winner, errors } = await failOver<T>(slowLast(servers), {
+    request: (server, { signal, progress }) => request(server, signal, progress),
+    stallMs: hedgeMs,
+    trials: serverMemory.trials,
+    onLate: rememberSlow,
+    onSlow: rememberSlow,
+    cutsStragglers: true,
   });
-  for (const [server, response] of responses) return { server, response };
+  if (winner !== undefined) return { server: winner.party, response: winner.response };
   const lines = [...errors].map(
     ([server, error]) =>
       `\n  ${error instanceof ServerError ? error.message : `${server}: ${String(error)}`}`,
@@ -81,6 +92,7 @@ export async function requestQuorum<T>(
     selector: new OrderedSelector(servers, quorum),
     request: (server, { signal: requestSignal }) => request(server, requestSignal),
     graceMs: () => remainingMs,
+    cutsStragglers: true,
     signal,
   });
   const { responses } = await pending.catch((error: unknown) => {
@@ -91,7 +103,31 @@ export async function requestQuorum<T>(
 }
 
 /**
- * Moves the servers that respond promptly to a small request to the front. Waits only briefly after the first response,
+ * Sends a request to all servers, and returns their responses, or the first that `isEnough`. Once most servers are
+ * through, the others get as long again, and some seconds.
+ */
+export async function requestEach<T>(
+  servers: readonly string[],
+  request: (server: string, signal: AbortSignal) => Promise<T>,
+  isEnough: (response: T) => boolean = () => false,
+): Promise<ReadonlyMap<string, T>> {
+  const responses = new Map<string, T>();
+  await fanOut<string, void>({
+    selector: new OrderedSelector(servers, { atOnce: servers.length }),
+    request: async (server, { signal }) => {
+      const response = await request(server, signal);
+      if (!signal.aborted) responses.set(server, response);
+      if (!isEnough(response)) throw notEnough;
+    },
+    cutsStragglers: true,
+  });
+  return responses;
+}
+
+const notEnough = new CodedError("INCOMPLETE", "further responses are needed");
+
+/**
+ * Moves the servers that respond promptly to a small request to the front, unless they were slow lately. Waits only briefly after the first response,
  * so a hanging server causes no delay.
  */
 export async function sortByResponsiveness(servers: readonly string[]): Promise<readonly string[]> {
@@ -103,7 +139,7 @@ export async function sortByResponsiveness(servers: readonly string[]): Promise<
     graceMs: ({ size }) => (size < quorumOf(servers.length) ? graceMs.first : graceMs.quorum),
   });
   return [
-    ...servers.filter((server) => responses.has(server)),
+    ...slowLast(servers.filter((server) => responses.has(server))),
     ...servers.filter((server) => !responses.has(server)),
   ];
 }

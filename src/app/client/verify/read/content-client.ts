@@ -1,8 +1,9 @@
-import { BoundedMap, type Digest, limits, type Result } from "../../../../core/base/index.ts";
+import { BoundedMap, type Digest, limits, ok, type Result } from "../../../../core/base/index.ts";
 import { sha256 } from "../../../../core/crypto/index.ts";
 import { chunksDigest } from "../../../../core/mirror/index.ts";
 import { chunksEndpoint, urlAt } from "../../../shared/api/index.ts";
-import { type BulkItem, defaultTimeoutMs, ServerError } from "../../../shared/http/index.ts";
+import { type Attempt, type BulkItem, ServerError } from "../../../shared/http/index.ts";
+import { discardSample } from "../../../shared/transfer/index.ts";
 import { fetchBulk, fetchMedium } from "./fetch-bulk.ts";
 import { type ChunkedFile, convictSuspects, fetchChunks } from "./fetch-chunks.ts";
 import { type BlobSink, downloadRemainder } from "./large-blob.ts";
@@ -19,7 +20,16 @@ import { streamChunks } from "./stream-chunks.ts";
 /** A smaller file is not worth the round trip for its chunk list. */
 const dividedBytesMin = 8 * 1024 * 1024;
 const suspectFilesMax = 64;
-const done: Result<undefined> = { ok: true, value: undefined };
+
+interface SizedBlob {
+  readonly digest: Digest;
+  readonly size: number;
+}
+
+/** An attempt, and where it writes. */
+interface Target extends Attempt {
+  readonly sink: BlobSink;
+}
 
 /** The servers of a client. The library does not export them. */
 export function poolOf(client: ContentClient): ServerPool {
@@ -87,10 +97,13 @@ export class ContentClient {
     const bytes = 32 * Math.ceil(file.size / limits.blobChunkBytes);
     return this.pool.first<Uint8Array>(
       `the chunks of ${file.digest.slice(0, 16)}…`,
-      async (server) => {
+      async (server, signal, progress) => {
         const params = { digest: file.digest, bytes };
+        progress.expect(bytes);
         const options = {
-          timeoutMs: this.pool.timeoutMs,
+          ...this.pool.limits,
+          signal,
+          progress,
           onProgress: this.pool.timeRequest(server),
         };
         const list = new Uint8Array(await this.pool.sources.of(server).chunkList(params, options));
@@ -146,12 +159,17 @@ export class ContentClient {
    * Fetches a blob of at most one chunk (`blobChunkBytes`) from the URL path `url`, and verifies it against `digest`.
    */
   small(digest: Digest, url: string): Promise<Uint8Array> {
-    const get = async (server: string): Promise<Result<Uint8Array>> => {
+    const get = async (
+      server: string,
+      signal: AbortSignal,
+      progress: Attempt["progress"],
+    ): Promise<Result<Uint8Array>> => {
       const bytes = await this.pool.sources.of(server).small(
         { digest, url },
         {
-          timeoutMs: this.pool.timeoutMs,
-          deadlineMs: this.pool.msFor(limits.blobChunkBytes),
+          ...this.pool.limits,
+          signal,
+          progress,
         },
       );
       return sha256(bytes) === digest
@@ -175,16 +193,39 @@ export class ContentClient {
       const file = { kind: "file", executable: false, digest, size, chunks } as const;
       if (await this.#fetchFromSeveral(file, sink)) return;
     }
-    await this.pool.first<undefined>(`blob ${blob.digest.slice(0, 16)}…`, async (server) => {
-      // Another server may have left wrong bytes. Blame this server only after it sent the whole blob.
-      if ((await sink.offset()) > 0 && (await this.#fetchRest(server, blob, sink)) === undefined)
-        return done;
-      await sink.reset();
-      const fault = await this.#fetchRest(server, blob, sink);
-      if (fault === undefined) return done;
-      await sink.reset();
-      return invalidResponse(fault);
-    });
+    const probe = async (server: string, attempt: Attempt): Promise<void> => {
+      const range = { start: 0, end: size, isBorrowed: true };
+      const source = this.pool.sources.of(server);
+      await discardSample(await source.range(blob, range, { ...this.pool.limits, ...attempt }));
+    };
+    const fetch = (mayYield: boolean): Promise<boolean> =>
+      this.pool.first<boolean>(
+        `blob ${digest.slice(0, 16)}…`,
+        (server, signal, progress) =>
+          this.#fetchWhole(server, blob, { sink, signal, progress, mayYield }),
+        { probe },
+      );
+    if (!(await fetch(true))) await fetch(false);
+  }
+
+  /**
+   * Completes a blob from one server. It is blamed only if it has sent all of it, because another may have left wrong
+   * bytes. With `mayYield`, it returns false in that case, so that another server starts again.
+   */
+  async #fetchWhole(
+    server: string,
+    blob: SizedBlob,
+    { mayYield, ...target }: Target & { readonly mayYield: boolean },
+  ): Promise<Result<boolean>> {
+    const { sink, progress } = target;
+    const isResumed = (await sink.offset()) > 0;
+    const fault = await this.#fetchRest(server, blob, target);
+    if (fault === undefined) return ok(true);
+    await progress.locally(() => sink.reset());
+    if (!isResumed) return invalidResponse(fault);
+    if (!mayYield) return this.#fetchWhole(server, blob, { ...target, mayYield });
+    this.pool.rememberLate(server);
+    return ok(false);
   }
 
   /**
@@ -208,17 +249,14 @@ export class ContentClient {
   /** Fetches the rest of a blob from one server. Returns what is wrong with the complete blob, or `undefined`. */
   async #fetchRest(
     server: string,
-    blob: { readonly digest: Digest; readonly size: number },
-    sink: BlobSink,
+    blob: SizedBlob,
+    { sink, ...attempt }: Target,
   ): Promise<string | undefined> {
-    const hash = await sink.hash();
-    const pace = this.pool.firstTryOf(server) ?? {
-      bytesPerMs: this.pool.pace,
-      lagMs: defaultTimeoutMs,
-    };
+    const hash = await attempt.progress.locally(() => sink.hash());
+    const transfer = { ...this.pool.limits, ...attempt };
     const source = this.pool.sources.of(server);
     const isWhole = (await sink.offset()) === 0;
-    const fault = await downloadRemainder(server, blob, { source, sink, hash, pace });
+    const fault = await downloadRemainder(server, blob, { source, sink, hash, limits: transfer });
     const received = hash.digest("hex") as Digest;
     if (fault !== undefined || received === blob.digest) return fault;
     if (isWhole) await source.refuseIfLate(blob.digest, received);

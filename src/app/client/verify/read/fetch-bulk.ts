@@ -3,7 +3,12 @@ import { sha256 } from "../../../../core/crypto/index.ts";
 import { type DirectoryNode, nodeDigest, readNode } from "../../../../core/mirror/index.ts";
 import type { NodeHint } from "../../../shared/api/index.ts";
 import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
-import { type BulkItem, hasLocalCode, ServerError } from "../../../shared/http/index.ts";
+import {
+  type Attempt,
+  type BulkItem,
+  hasLocalCode,
+  ServerError,
+} from "../../../shared/http/index.ts";
 import { invalidResponse, NoHonestServerError, type ServerPool } from "./server-pool.ts";
 import type { BulkLimits } from "./source.ts";
 
@@ -110,9 +115,11 @@ function* groupBySize(
 async function requestOnce(pool: ServerPool, request: BulkRequest): Promise<void> {
   await request.queue.untilDrained();
   const description = `${request.missing.size} ${kinds[request.kind].name}`;
-  await pool.first(description, (server) => fetchFromServer(pool, server, request), {
-    hasFallback: request.mediumBytes !== undefined,
-  });
+  await pool.first(
+    description,
+    (server, signal, progress) => fetchFromServer(pool, server, request, { signal, progress }),
+    { signal: request.queue.signal },
+  );
 }
 
 /**
@@ -123,59 +130,55 @@ async function fetchFromServer(
   pool: ServerPool,
   server: string,
   request: BulkRequest,
+  attempt: Attempt,
 ): Promise<Result<undefined>> {
   const { kind, missing, queue } = request;
   const { name, verify } = kinds[kind];
   const requested = new Set(missing);
-  let bytes = 0;
+  const options = { ...limitsFor(pool, server, request), ...attempt };
+  let [bytes, delivered] = [0, 0];
   try {
-    const items = pool.sources.of(server).bulk(kind, requested, limitsFor(pool, server, request));
-    for await (const item of items) {
+    for await (const item of pool.sources.of(server).bulk(kind, requested, options)) {
+      attempt.signal.throwIfAborted();
       const verified = verify({ digest: item.digest, bytes: Buffer.from(item.bytes) });
       if (verified === undefined)
         return invalidResponse(
           `one of the ${name}, ${item.digest.slice(0, 16)}…, has the wrong content`,
         );
-      missing.delete(item.digest);
+      const isNew = missing.delete(item.digest);
+      delivered += Number(isNew);
       pool.sources.hints.learn(item.digest, verified.node);
-      queue.push(verified, item.bytes.length);
+      // Another attempt may have queued it.
+      if (isNew || !requested.has(item.digest)) queue.push(verified, item.bytes.length);
       bytes += item.bytes.length;
       // A tree may understate the sizes of its files.
       if (bytes > limits.bulkBytesMax) break;
     }
-    if (isLacking(request, bytes))
-      throw new ServerError(
-        server,
-        404,
-        "NOT_FOUND",
-        `${missing.size} of the ${name} are missing; the server may no longer keep this height`,
-      );
+    refuseIfLacking(server, request, bytes);
   } catch (error) {
-    // The consumer has stopped, which is not the server's fault.
-    if (queue.signal.aborted) return { ok: true, value: undefined };
-    if (missing.size === requested.size || hasLocalCode(error, "WRONG_BYTES")) throw error;
+    if (attempt.signal.aborted || delivered === 0 || hasLocalCode(error, "WRONG_BYTES"))
+      throw error;
     pool.rememberFailure(server, error);
   }
   return { ok: true, value: undefined };
 }
 
-/** Whether a complete response of `bytes` shows that another server should be tried. */
-function isLacking({ missing, mediumBytes }: BulkRequest, bytes: number): boolean {
-  if (mediumBytes !== undefined) return bytes === 0;
-  return missing.size > 0 && bytes < fullResponseBytes;
+/** Throws if a complete response of `bytes` shows that another server should be tried. */
+function refuseIfLacking(server: string, { kind, missing }: BulkRequest, bytes: number): void {
+  if (missing.size === 0 || bytes >= fullResponseBytes) return;
+  const detail = `${missing.size} of the ${kinds[kind].name} are missing; the server may no longer keep this height`;
+  throw new ServerError(server, 404, "NOT_FOUND", detail);
 }
 
 function limitsFor(
   pool: ServerPool,
   server: string,
-  { queue: { signal }, mediumBytes, related }: BulkRequest,
+  { mediumBytes, related }: BulkRequest,
 ): BulkLimits {
-  const { timeoutMs } = pool;
-  const firstTry = pool.firstTryOf(server);
   // At least one item must fit.
-  const deadlineMs = timeoutMs + pool.msFor(mediumBytes ?? limits.packedBlobBytesMax);
-  const common = { timeoutMs, signal, deadlineMs, onProgress: pool.timeRequest(server) };
-  if (mediumBytes === undefined) return { ...common, minimumRate: firstTry, related };
-  const minimumRate = firstTry ?? { bytesPerMs: pool.pace, lagMs: timeoutMs };
-  return { ...common, minimumRate, itemBytesMax: mediumBytesMax };
+  const deadlineMs = 2 * pool.timeoutMs + (mediumBytes ?? limits.packedBlobBytesMax) / pool.pace;
+  const common = { ...pool.limits, deadlineMs, onProgress: pool.timeRequest(server) };
+  return mediumBytes === undefined
+    ? { ...common, related }
+    : { ...common, itemBytesMax: mediumBytesMax };
 }

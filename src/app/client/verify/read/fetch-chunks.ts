@@ -28,9 +28,6 @@ interface ChunkRequest {
   readonly signal?: AbortSignal;
 }
 
-/** For how long a preferred server may be silent, and may take in all, in multiples of the idle timeout. */
-const preferredTimeouts = { silent: 1 / 5, total: 2 };
-
 /**
  * Fetches chunks that match the list. If a server fails, the next one continues after the last verified chunk. Throws
  * `NoHonestServerError`.
@@ -40,60 +37,30 @@ export async function fetchChunks(pool: ServerPool, request: ChunkRequest): Prom
   const end = Math.min(file.size, (request.first + request.count) * limits.blobChunkBytes);
   let index = request.first;
   const fetchRest = async (server: string, transfer: TransferLimits): Promise<void> => {
-    const start = index * limits.blobChunkBytes;
+    // Another attempt may run beside this one.
+    let own = index;
+    const start = own * limits.blobChunkBytes;
     if (start >= end) return;
     const source = pool.sources.of(server);
     for await (const bytes of receiveChunks({ server, source }, { file, start, end }, transfer)) {
       const digest = createHash("sha256").update(bytes).digest();
-      if (!equalBytes(digest, request.list.subarray(32 * index, 32 * (index + 1)))) {
+      if (!equalBytes(digest, request.list.subarray(32 * own, 32 * (own + 1)))) {
         await source.refuseIfLate(file.digest);
-        request.onMismatch(server, index);
+        request.onMismatch(server, own);
         const url = urlAt(server, blobRoute, file);
         throw new ServerError(url, 206, "OTHER_CHUNKS", "the bytes do not match the chunk list");
       }
-      request.onChunk(bytes, index++);
+      if (own++ === index) request.onChunk(bytes, index++);
     }
   };
-  if (preferred !== undefined && pool.servers.length > 1) {
-    try {
-      const transfer = preferredLimits(pool, preferred, request.count * limits.blobChunkBytes);
-      return await fetchRest(preferred, { ...transfer, ...(signal && { signal }) });
-    } catch (error) {
-      signal?.throwIfAborted();
-      pool.rememberFailure(preferred, error);
-    }
-  }
   await pool.first<void>(
     `a part of ${file.digest.slice(0, 16)}…`,
-    async (server, signal) => ({
+    async (server, signal, progress) => ({
       ok: true,
-      value: await fetchRest(server, { ...usualLimits(pool, server), signal }),
+      value: await fetchRest(server, { ...pool.limits, signal, progress }),
     }),
-    { signal },
+    { signal, preferred },
   );
-}
-
-function usualLimits(pool: ServerPool, server: string): TransferLimits {
-  const { timeoutMs, pace } = pool;
-  return {
-    timeoutMs,
-    minimumRate: pool.firstTryOf(server) ?? { bytesPerMs: pace, lagMs: timeoutMs },
-  };
-}
-
-/** The limits are stricter than usual, because the whole download waits for this server. It may still get a retry. */
-function preferredLimits(pool: ServerPool, server: string, bytes: number): TransferLimits {
-  const usual = usualLimits(pool, server);
-  if (pool.firstTryOf(server) === undefined) return usual;
-  const { timeoutMs, minimumRate } = usual;
-  const bytesPerMs = Math.max(
-    minimumRate.bytesPerMs,
-    bytes / (preferredTimeouts.total * timeoutMs),
-  );
-  return {
-    timeoutMs: Math.ceil(preferredTimeouts.silent * timeoutMs),
-    minimumRate: { ...minimumRate, bytesPerMs },
-  };
 }
 
 /** Yields the unverified chunks of a range that begins at a chunk. Throws unless the server sends exactly that range. */

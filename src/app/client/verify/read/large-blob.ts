@@ -1,6 +1,7 @@
 import type { Hash } from "node:crypto";
 import type { Digest } from "../../../../core/base/index.ts";
-import { defaultTimeoutMs, type MinimumRate, ServerError } from "../../../shared/http/index.ts";
+import { ServerError } from "../../../shared/http/index.ts";
+import type { TransferLimits } from "../../../shared/transfer/index.ts";
 import { hostSource, type Source } from "./source.ts";
 
 /** Destination of a large blob. */
@@ -27,18 +28,17 @@ export async function downloadRemainder(
   {
     sink,
     hash,
-    pace,
+    limits,
     source = hostSource(server),
   }: {
     readonly sink: BlobSink;
     readonly hash: Hash;
-    readonly pace: MinimumRate;
+    readonly limits: TransferLimits;
     readonly source?: Source;
   },
 ): Promise<string | undefined> {
   let offset = await sink.offset();
   if (offset >= blob.size) return undefined;
-  const limits = { timeoutMs: defaultTimeoutMs, minimumRate: pace };
   const response = await source.range(
     blob,
     { start: offset, end: blob.size, isBorrowed: sink.isBorrowing === true },

@@ -137,7 +137,7 @@ export class MirrorClient extends ContentClient {
       const text = proofText(await this.pool.sources.of(server).proof({ height, path }, options));
       if (!text.ok) return text;
       const check = () => checkPathProof(this.#trust, text.value);
-      const proven = await verifyAcrossEpochs(this.#trust, server, check);
+      const proven = await verifyAcrossEpochs(this.#trust, server, check, options.signal);
       if (!proven.ok) return proven;
       if (proven.value.path !== path || proven.value.height !== height)
         return invalidResponse(
@@ -159,7 +159,7 @@ export class MirrorClient extends ContentClient {
       const text = proofText(await call(server, consistencyEndpoint, { from, to }, options));
       if (!text.ok) return text;
       const check = () => checkConsistency(this.#trust, text.value);
-      const checked = await verifyAcrossEpochs(this.#trust, server, check);
+      const checked = await verifyAcrossEpochs(this.#trust, server, check, options.signal);
       if (!checked.ok) return checked;
       return this.#withHops(readConsistency(text.value), writeConsistency);
     });

@@ -55,6 +55,7 @@ async function reportedAge(servers: readonly string[], f: number): Promise<Age> 
   let objections = 0;
   const result = await fanOut<string, void>({
     selector: new OrderedSelector(servers, { atOnce: servers.length, enough }),
+    cutsStragglers: true,
     request: async (server, { signal }) => {
       const { height, isBehind } = await call(server, statusEndpoint, {}, { signal });
       if (height === 0 && !isBehind) return;

@@ -1,13 +1,21 @@
 import { CodedError, messageOf, type Result } from "../../../../core/base/index.ts";
 import {
   defaultTimeoutMs,
+  type FailOverOptions,
   failOver,
   hasLocalCode,
-  isTooSlow,
-  type MinimumRate,
+  lowestRate,
+  minBytesPerMs,
+  type Progress,
   ServerError,
+  TrialSchedule,
 } from "../../../shared/http/index.ts";
-import { clientPolicy, outcomeOf, SourceRanking } from "../../../shared/transfer/index.ts";
+import {
+  clientPolicy,
+  outcomeOf,
+  SourceRanking,
+  type TransferLimits,
+} from "../../../shared/transfer/index.ts";
 import { ForkError, StaleError } from "../trust/high-water.ts";
 import { isLocalIoError } from "./local-io.ts";
 import { Sources } from "./sources.ts";
@@ -73,6 +81,8 @@ export interface PoolOptions {
   readonly moreServers?: (() => readonly string[]) | undefined;
   /** Called for each response that fails verification. */
   readonly onLie?: (lie: Lie) => void;
+  /** Called when another server has proved much faster than this one, which is then tried last for a while. */
+  readonly onSlowServer?: ((server: string) => void) | undefined;
   /** Idle timeout: milliseconds without a byte after which a request is aborted. */
   readonly timeoutMs?: number;
   /** @deprecated Use `timeoutMs`. */
@@ -90,16 +100,18 @@ export class ServerPool {
   /** How each server is asked: as a host, or as a static mirror. */
   readonly sources: Sources;
   readonly #onLie: (lie: Lie) => void;
-  readonly #ranking: SourceRanking;
+  readonly #onSlowServer: PoolOptions["onSlowServer"];
+  readonly #ranking = new SourceRanking(clientPolicy);
+  readonly #trials = new TrialSchedule();
   /** Server → the shortest time until a response began, milliseconds. Bound: the configured servers. */
   readonly #quickestMs = new Map<string, number>();
 
-  constructor({ servers, moreServers, onLie, timeoutMs, patienceMs }: PoolOptions) {
+  constructor({ servers, moreServers, onLie, onSlowServer, timeoutMs, patienceMs }: PoolOptions) {
     this.#configured = servers.map(withoutSlash);
     this.#moreServers = moreServers;
     this.timeoutMs = timeoutMs ?? patienceMs ?? defaultTimeoutMs;
     this.sources = new Sources(this.timeoutMs);
-    this.#ranking = new SourceRanking(clientPolicy(this.timeoutMs));
+    this.#onSlowServer = onSlowServer;
     this.#onLie = onLie ?? (() => undefined);
   }
 
@@ -120,7 +132,7 @@ export class ServerPool {
   }
 
   /**
-   * The servers in the order in which they are tried: healthy ones, then late ones, then failed ones, then dishonest
+   * The servers in the order in which they are tried: healthy ones, then late or slow ones, then failed ones, then dishonest
    * ones.
    */
   get order(): readonly string[] {
@@ -159,18 +171,15 @@ export class ServerPool {
     for (const server of servers) this.#ranking.record(server, "invalid");
   }
 
-  /** The current minimum transfer rate, bytes per millisecond. A slower transfer is aborted. */
+  /** The lowest acceptable transfer rate, bytes per millisecond. */
   get pace(): number {
-    return this.#ranking.minBytesPerMs;
+    return lowestRate.bytesPerMs;
   }
 
-  /**
-   * Returns the stricter rate limit for a server's first try, or `undefined` if switching servers is unlikely to help.
-   * A server that was dropped under this limit is exempt from it for a while.
-   */
-  firstTryOf(server: string): MinimumRate | undefined {
-    const isSwitchUseful = this.servers.length > 1 && this.#ranking.isStrict(server);
-    return isSwitchUseful ? this.#ranking.limitsFor(server).minimumRate : undefined;
+  /** The limits at which a transfer fails even if no other server is faster. */
+  get limits(): Pick<TransferLimits, "timeoutMs" | "minimumRate"> {
+    const { timeoutMs } = this;
+    return { timeoutMs, minimumRate: { bytesPerMs: this.pace, lagMs: timeoutMs } };
   }
 
   /** @deprecated Use `timeoutMs`. */
@@ -178,96 +187,68 @@ export class ServerPool {
     return this.timeoutMs;
   }
 
-  /** Returns the deadline in milliseconds for a response of this length. */
+  /** Returns the deadline in milliseconds for a short response of this length. */
   msFor(bytes: number): number {
-    return this.timeoutMs + Math.ceil(bytes / this.pace);
+    return this.timeoutMs + Math.ceil(bytes / minBytesPerMs);
   }
 
-  /** Whether the server has sent invalid data, or has recently failed or been too slow. */
+  /** Whether the server has sent invalid data, or has recently failed. */
   isAvoided(server: string): boolean {
     return this.#ranking.isAvoided(server);
   }
 
   /** Ranks a server that failed behind the others for a while. Returns a description of the failure. */
   rememberFailure(server: string, error: unknown): string {
-    this.#ranking.record(server, isNotMirrored(error) ? "missing" : outcomeOf(error), {
-      isRetry: this.servers.length < 2,
-    });
+    this.#ranking.record(server, isNotMirrored(error) ? "missing" : outcomeOf(error));
     return error instanceof ServerError ? error.message : `${server}: ${describeError(error)}`;
   }
 
+  #rememberSlow(server: string): void {
+    if (!this.#ranking.isSlow(server)) this.#onSlowServer?.(server);
+    this.#ranking.record(server, "slow");
+  }
+
   /**
-   * Tries servers one after another until a response verifies. `description` names the request in errors. `url` is the
-   * requested path, if the request is for a file by its path; a string as `options` is the `url` alone. With `hedgeMs`,
-   * meant for small responses, the next server is tried as well after this many milliseconds of silence. If all servers
-   * fail to send a large response, and some only because they were slow, it retries with a lower minimum rate, unless
-   * the caller `hasFallback`: another kind of request, which the other servers may support. Throws {@link NoHonestServerError}.
+   * Tries servers until a response verifies, and tries the next one beside any that stalls or may be slow.
+   * `description` names the request in errors. A string as `options` is the `url` alone. Throws
+   * {@link NoHonestServerError}.
    */
   async first<T>(
     description: string,
     attempt: Attempt<T>,
-    options:
-      | string
-      | {
-          readonly url?: string | undefined;
-          readonly hedgeMs?: number;
-          readonly hasFallback?: boolean;
-          /** Cancels the request, which then throws STOPPED. */
-          readonly signal?: AbortSignal | undefined;
-        } = {},
+    options: string | FirstOptions = {},
   ): Promise<T> {
-    const { url, hedgeMs, hasFallback, signal } =
-      typeof options === "string" ? { url: options } : options;
-    for (;;) {
-      const { pace } = this;
-      let isSlow = false;
-      const onSlow = (): void => {
-        isSlow = true;
-      };
-      try {
-        return await this.#tryAll(description, attempt, { url, hedgeMs, signal, onSlow });
-      } catch (error) {
-        if (signal?.aborted === true || isFinal(error)) throw error;
-        // The deadline of a small response does not depend on the minimum rate.
-        const isSmall = hedgeMs !== undefined;
-        if (!isSlow || isSmall || hasFallback || !this.#ranking.lowerMinimumRate(pace)) throw error;
-      }
-    }
-  }
-
-  async #tryAll<T>(
-    description: string,
-    attempt: Attempt<T>,
-    options: {
-      readonly url: string | undefined;
-      readonly hedgeMs: number | undefined;
-      readonly signal: AbortSignal | undefined;
-      /** Called when a server is dropped because it is slow. */
-      readonly onSlow: () => void;
-    },
-  ): Promise<T> {
+    const {
+      url,
+      preferred,
+      hedgeMs = contentHedgeMs,
+      ...rest
+    }: FirstOptions = typeof options === "string" ? { url: options } : options;
     const lies: Lie[] = [];
     const reasons: string[] = [];
-    const { responses, errors } = await failOver<T>(this.order, {
-      signal: options.signal,
-      hedgeMs: options.hedgeMs,
-      request: async (server, { signal }) => {
-        const send = async (): Promise<Result<T>> => attempt(server, signal);
+    const { winner, errors } = await failOver<T>([preferred ?? [], this.order].flat(), {
+      ...rest,
+      stallMs: hedgeMs,
+      trials: this.#trials,
+      cutsStragglers: hedgeMs <= smallHedgeMs,
+      request: async (server, { signal, progress }) => {
+        const send = async (): Promise<Result<T>> => attempt(server, signal, progress);
         const result = await this.sources.attempt(server, signal, send).catch((error: unknown) => {
           // A cancelled request is not the server's fault.
           if (!signal.aborted && !isFinal(error)) reasons.push(this.rememberFailure(server, error));
-          if (!signal.aborted && isTooSlow(error)) options.onSlow();
           throw error;
         });
         if (result.ok) return result.value;
         const { code, detail } = result.error;
-        lies.push(this.lie(server, code, detail, options.url));
+        lies.push(this.lie(server, code, detail, url));
         throw new CodedError(code, detail);
       },
       isFinal,
+      isSlow: (server) => this.#ranking.isSlow(server),
       onLate: (server) => this.rememberLate(server),
+      onSlow: (server) => this.#rememberSlow(server),
     });
-    for (const value of responses.values()) return value;
+    if (winner !== undefined) return winner.response;
     const isLate = [...errors.values()].some((error) => hasLocalCode(error, "MIRROR_LATE"));
     if (2 * [...errors.values()].filter(isNotKept).length > errors.size)
       throw new NotKeptError(description, lies, reasons, isLate);
@@ -289,6 +270,15 @@ export class ServerPool {
   }
 }
 
+interface FirstOptions extends Pick<FailOverOptions<never>, "probe" | "signal"> {
+  /** The requested path, if the request is for a file by its path. */
+  readonly url?: string | undefined;
+  /** The server to try first. */
+  readonly preferred?: string | undefined;
+  /** Milliseconds without progress after which the next server is tried as well. */
+  readonly hedgeMs?: number;
+}
+
 interface SmallRequestOptions {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
@@ -299,8 +289,8 @@ interface SmallRequestOptions {
 const isFinal = (error: unknown): boolean =>
   error instanceof StaleError || error instanceof ForkError || isLocalIoError(error);
 
-/** Sends a request to one server. `signal` aborts when the response is no longer needed. */
-type Attempt<T> = (server: string, signal: AbortSignal) => Promise<Result<T>>;
+/** Sends a request to one server. `signal` aborts when the response is no longer needed. A long one needs `progress`. */
+type Attempt<T> = (server: string, signal: AbortSignal, progress: Progress) => Promise<Result<T>>;
 
 /** Number of servers that respond if fewer than a third of them fail. */
 export function quorumOf(servers: number): number {
@@ -309,6 +299,8 @@ export function quorumOf(servers: number): number {
 
 /** Milliseconds of silence after which a server counts as hanging, for responses that fit into a few packets. */
 export const smallHedgeMs = 700;
+/** The same for longer responses, in which a lost packet can cause a pause. */
+const contentHedgeMs = 2000;
 
 /** Returns the result for a response that failed verification. */
 export function invalidResponse(detail: string): Result<never> {

@@ -57,8 +57,11 @@ export class Sources {
       },
     );
     const isStatic = layoutOf(json) !== undefined;
-    const head = await verifyAcrossEpochs(trust, server, () =>
-      verifyAndKeepHead(trust, json, isStatic ? undefined : height),
+    const head = await verifyAcrossEpochs(
+      trust,
+      server,
+      () => verifyAndKeepHead(trust, json, isStatic ? undefined : height),
+      options.signal,
     );
     this.#isWorking.set(server, head.ok);
     if (!head.ok) return head;

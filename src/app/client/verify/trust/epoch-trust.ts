@@ -117,11 +117,12 @@ export async function verifyAcrossEpochs<T>(
   trust: Trust,
   server: string,
   verify: () => Result<T>,
+  signal?: AbortSignal,
 ): Promise<Result<T>> {
   const first = verify();
   if (first.ok || first.error.code !== "OTHER_EPOCH" || !(trust instanceof EpochTrust))
     return first;
-  return (await trust.advance(server)) ? verify() : first;
+  return (await trust.advance(server, signal && { signal })) ? verify() : first;
 }
 
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsKept);

@@ -30,7 +30,7 @@ import {
   verifyHead,
 } from "../../../../core/proof/index.ts";
 import { call, evidenceEndpoint, getBulk, headEndpoint } from "../../../shared/api/index.ts";
-import { fanOut, OrderedSelector } from "../../../shared/http/index.ts";
+import { requestAny } from "../read/any-server.ts";
 import { verifyAcrossEpochs } from "./epoch-trust.ts";
 
 /** Fetches from one server the proof of the state at a height, and the directory nodes along a path. */
@@ -38,10 +38,14 @@ async function fetchStateProof(
   server: string,
   trust: Trust,
   target: { readonly height: number; readonly path: readonly string[] },
+  signal: AbortSignal,
 ): Promise<StateProof | undefined> {
-  const json = await call(server, headEndpoint, { height: target.height });
-  const head = await verifyAcrossEpochs(trust, server, () =>
-    verifyHead(trust, json, target.height),
+  const json = await call(server, headEndpoint, { height: target.height }, { signal });
+  const head = await verifyAcrossEpochs(
+    trust,
+    server,
+    () => verifyHead(trust, json, target.height),
+    signal,
   );
   if (!head.ok) return undefined;
   const decode = (text: unknown): Uint8Array => fromBase64(String(text)) ?? new Uint8Array(0);
@@ -55,7 +59,7 @@ async function fetchStateProof(
   };
   const body = decodeStateBody(proof.body);
   if (!body.ok) return undefined;
-  return { ...proof, nodes: await fetchPathNodes(server, body.value.trees, target.path) };
+  return { ...proof, nodes: await fetchPathNodes(server, body.value.trees, target.path, signal) };
 }
 
 /** Fetches the directory nodes from the root to a path. Throws {@link MissingNodeError} if the server lacks one. */
@@ -63,6 +67,7 @@ async function fetchPathNodes(
   server: string,
   trees: Digest | undefined,
   path: readonly string[],
+  signal: AbortSignal,
 ): Promise<readonly Uint8Array[]> {
   const nodes = new Map<Digest, Uint8Array>();
   const store = directoriesIn((root) => nodes.get(root));
@@ -70,7 +75,7 @@ async function fetchPathNodes(
     const missing = missingNode(() => lookup(store, trees, path));
     if (missing === undefined) return [...nodes.values()];
     if (nodes.has(missing.root)) throw missing;
-    for await (const { bytes } of getBulk(server, "nodes", new Set([missing.root])))
+    for await (const { bytes } of getBulk(server, "nodes", new Set([missing.root]), { signal }))
       if (nodeDigest(bytes) === missing.root) nodes.set(missing.root, Buffer.from(bytes));
     if (!nodes.has(missing.root)) throw missing;
   }
@@ -106,19 +111,15 @@ export async function checkReceipt(
   if (path === undefined)
     return { kind: "unknown", detail: "hosts sign no receipts for such requests" };
   const target = { height: receipt.claim.height, path };
-  const { responses } = await fanOut({
-    selector: new OrderedSelector(servers),
-    request: async (server) => {
-      const proof = await fetchStateProof(server, trust, target);
-      const entry = proof && provenEntry(proof, target, trust);
-      if (proof !== undefined && entry?.ok === true) return { proof, entry: entry.value };
-      throw new CodedError("WRONG_ANSWER", "the response does not prove that state");
-    },
-  });
-  const [proven] = responses.values();
+  const proven = await requestAny(servers, async (server, signal) => {
+    const proof = await fetchStateProof(server, trust, target, signal);
+    const entry = proof && provenEntry(proof, target, trust);
+    if (proof !== undefined && entry?.ok === true) return { proof, entry: entry.value };
+    throw new CodedError("WRONG_ANSWER", "the response does not prove that state");
+  }).catch(() => undefined);
   if (proven === undefined)
     return { kind: "unknown", detail: `no server proves the state at height ${target.height}` };
-  const { proof, entry } = proven;
+  const { proof, entry } = proven.response;
   const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
   const verdict = judge(evidence, { network: trust.network, verifier: trust.verifier });
   if (verdict.ok) return { kind: "wrong", evidence, detail: verdict.value.detail };

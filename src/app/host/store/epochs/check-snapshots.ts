@@ -1,6 +1,5 @@
 import { equalBytes, fromHex } from "../../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../../core/committee/index.ts";
-import { sha256 } from "../../../../core/crypto/index.ts";
 import { readSnapshotList } from "../../../../core/mirror/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
@@ -18,8 +17,8 @@ interface DamagedPiece {
 export interface CheckedSnapshots {
   readonly state: Pick<StateStore, "get">;
   readonly snapshots: SnapshotFiles;
-  /** Returns the responses of other hosts to a request for a piece. Without it, nothing is repaired. */
-  readonly fetchPiece: ((piece: SnapshotRef) => AsyncIterable<Uint8Array>) | undefined;
+  /** Returns a verified piece, if another host has it. Without it, nothing is repaired. */
+  readonly fetchPiece: ((piece: SnapshotRef) => Promise<Uint8Array | undefined>) | undefined;
   readonly signal: AbortSignal;
 }
 
@@ -60,8 +59,8 @@ async function* checkPiece(
   signal.throwIfAborted();
   const stored = await snapshots.read(piece).catch(() => undefined);
   if (stored !== undefined) return stored;
-  for await (const bytes of fetchPiece?.(piece) ?? []) {
-    if (sha256(bytes) !== piece.digest) continue;
+  const bytes = await fetchPiece?.(piece);
+  if (bytes !== undefined) {
     await snapshots.put(piece, bytes);
     await snapshots.sync();
     yield { name: piece.digest, isRepaired: true };

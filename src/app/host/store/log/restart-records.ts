@@ -18,7 +18,7 @@ export class RestartRecords {
   #records: LogRecord[] = [];
   /** Bound: the records of `batchesMax.replayed` batches, with `commitBytesMax` of parts and one batch. */
   readonly #replayed = new Set<LogRecord>();
-  /** Bound: the parts of the open height, and of rounds that have failed. They may still be ordered. */
+  /** Bound: the parts that were proposed for the batches that are not decided yet. */
   #open: LogRecord[] = [];
   #partBytes = 0;
   #partsUntil: number | undefined;
@@ -40,7 +40,10 @@ export class RestartRecords {
     const isPart = ({ name }: LogRecord): boolean =>
       name !== undefined && keys.has(recordKey(name));
     const parts = this.#open.filter(isPart);
-    this.#open = this.#open.filter((one) => !isPart(one));
+    // The content of a failed round may still be ordered in one of the next batches.
+    for (const one of this.#open)
+      if (placeOf(one) <= index && !isPart(one)) this.#records.push(one);
+    this.#open = this.#open.filter((one) => placeOf(one) > index);
     if (index % batchesMax.newest === 0) this.#dropUpTo(index - batchesMax.newest);
     if (index <= this.#executed || this.#partsUntil !== undefined)
       return void this.#records.push(record);

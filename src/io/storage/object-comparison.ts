@@ -1,0 +1,86 @@
+import type { Stats } from "node:fs";
+import { open } from "node:fs/promises";
+import { BoundedMap } from "../../core/base/index.ts";
+import { type BucketReads, rangeBytes } from "./bucket-reads.ts";
+
+/** Holes begin and end at multiples of this, since restored ranges do. */
+const blockBytes = 4096;
+const emptyBlock = Buffer.alloc(blockBytes);
+
+interface LocalFile {
+  readonly path: string;
+  readonly stats: Stats;
+  /** Whether all its bytes were read from the object. Then only the object's size is checked. */
+  readonly isRestored: boolean;
+}
+
+/**
+ * Compares every byte that a file has with its object. It reads the object back, because an entity tag only says what
+ * the service once received. Throws BucketError.
+ */
+export async function compareWithObject(
+  reads: BucketReads,
+  { name, size }: { readonly name: string; readonly size: number },
+  { path, stats, isRestored }: LocalFile,
+): Promise<"same" | "other content" | "other size"> {
+  if (stats.size > size) return "other size";
+  const checksEnd = isRestored || size > rangeBytes;
+  if (checksEnd && (await reads.get(name, size - 1, size)) === undefined) return "other size";
+  if (isRestored) return "same";
+  // A file system that compresses gives the same impression, so the blocks with data are still compared.
+  const mayHaveHoles = stats.blocks * 512 < size;
+  const file = await open(path, "r");
+  try {
+    let offset = 0;
+    for await (const remote of reads.stream(name, size)) {
+      const own = Buffer.alloc(remote.length);
+      await file.read(own, 0, own.length, offset);
+      const isSame = own.equals(remote) || (mayHaveHoles && matchesExceptHoles(own, remote));
+      if (!isSame) return "other content";
+      offset += remote.length;
+    }
+    return offset === size ? "same" : "other size";
+  } finally {
+    await file.close();
+  }
+}
+
+function matchesExceptHoles(own: Buffer, remote: Uint8Array): boolean {
+  for (let start = 0; start < own.length; start += blockBytes) {
+    const block = own.subarray(start, start + blockBytes);
+    const isHole = block.equals(emptyBlock.subarray(0, block.length));
+    if (!isHole && !block.equals(remote.subarray(start, start + blockBytes))) return false;
+  }
+  return true;
+}
+
+/** The pause before an object that differed again is compared once more, and the count that is a problem. */
+const mismatch = { firstMs: 1000, maxMs: 600_000, reportedFrom: 3, trackedMax: 1024 };
+
+/** Remembers objects that differ from their files, so that a bucket which damages uploads causes no endless traffic. */
+export class Mismatches {
+  readonly #objects = new BoundedMap<string, { readonly count: number; readonly untilMs: number }>(
+    mismatch.trackedMax,
+    "oldest",
+  );
+
+  record(name: string, isSame: boolean): void {
+    const count = (this.#objects.get(name)?.count ?? 0) + 1;
+    const pauseMs = count === 1 ? 0 : Math.min(mismatch.maxMs, mismatch.firstMs * 2 ** count);
+    if (isSame) this.#objects.delete(name);
+    else this.#objects.set(name, { count, untilMs: performance.now() + pauseMs });
+  }
+
+  isPaused(name: string): boolean {
+    return performance.now() < (this.#objects.get(name)?.untilMs ?? 0);
+  }
+
+  /** It lapses if the file is not compared again, as after its removal. */
+  get problem(): string | undefined {
+    const recentMs = performance.now() - 60_000;
+    for (const [name, { count, untilMs }] of this.#objects)
+      if (count >= mismatch.reportedFrom && untilMs > recentMs)
+        return `the bucket keeps returning ${name} with other bytes than this host has, so it stays on the disk`;
+    return undefined;
+  }
+}

@@ -1,0 +1,74 @@
+import { messageOf } from "../../core/base/index.ts";
+import type { BucketVersions, StateStore } from "../ports/index.ts";
+
+/** Key space of the objects whose old versions are still in the bucket. */
+const space = { start: "bucket-versions/", end: "bucket-versions0" };
+const pageEntries = 100;
+const unknownText =
+  "the bucket has old versions below packs/ that this host did not record, and they may hold content that was taken down; delete them, for example with a lifecycle rule for noncurrent versions";
+
+/**
+ * Erases the versions that a bucket keeps of the objects that this host deleted or replaced. It does so after every
+ * deletion, since a pack that was compacted today may hold what is taken down next year. It never touches the versions
+ * of other objects: an operator may need them to undo a mistake.
+ */
+export class OldVersions {
+  readonly #state: StateStore;
+  readonly #versions: BucketVersions | undefined;
+  /** The next sweep begins after this key, so that one locked object blocks no other. */
+  #cursor = space.start;
+  #isChecked = false;
+  /** Why versions remain. */
+  problem: string | undefined;
+
+  constructor(state: StateStore, versions: BucketVersions | undefined) {
+    this.#state = state;
+    this.#versions = versions;
+  }
+
+  /** Records that an object was deleted or replaced. Throws BucketError. */
+  async add(name: string): Promise<void> {
+    if ((await this.#versions?.areKept()) === true)
+      this.#state.write([[`${space.start}${name}`, new Uint8Array(0)]]);
+  }
+
+  /** For a large file that is stored again: all its versions have the same content. */
+  forget(name: string): void {
+    const key = `${space.start}${name}`;
+    if (this.#state.get(key) !== undefined) this.#state.write([[key, undefined]]);
+  }
+
+  /** Erases versions until the bucket refuses one. */
+  async sweep(): Promise<void> {
+    try {
+      for (let keys = this.#nextKeys(); keys.length > 0; keys = this.#nextKeys())
+        for (const key of keys) {
+          this.#cursor = key;
+          await this.#versions?.removeOld(key.slice(space.start.length));
+          this.#state.write([[key, undefined]]);
+        }
+      this.problem = (await this.#hasUnknown()) ? unknownText : undefined;
+    } catch (error) {
+      this.problem = `the bucket is versioned, and the host cannot erase old versions of removed files, also of those that were taken down: ${messageOf(error)}; allow it to list and delete versions`;
+    }
+  }
+
+  /** An earlier release, or a lost index, may have left versions of packs. Once there are none, this process leaves none. */
+  async #hasUnknown(): Promise<boolean> {
+    const versions = this.#isChecked ? undefined : this.#versions;
+    // An unreachable bucket is reported elsewhere.
+    const areKept = await versions?.areKept().catch(() => undefined);
+    if (versions === undefined || areKept === undefined) return false;
+    this.#isChecked = !areKept || !(await versions.hasOld("packs/"));
+    return !this.#isChecked;
+  }
+
+  #nextKeys(): readonly string[] {
+    const after = (key: string): readonly string[] =>
+      [...this.#state.range({ start: `${key}\0`, end: space.end, limit: pageEntries })].map(
+        ([found]) => found,
+      );
+    const keys = after(this.#cursor);
+    return keys.length > 0 ? keys : after(space.start);
+  }
+}
