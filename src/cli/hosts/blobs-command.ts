@@ -75,6 +75,11 @@ async function migrate(destination: string, options: CommonOptions): Promise<voi
       `another command has moved the content to ${report.in} meanwhile`,
     );
   printReport(report, options);
+  if (destination === "disk" && report.trouble !== undefined)
+    throw new CodedError(
+      "BUCKET_FAILED",
+      `all content is on the disk again, but ${report.trouble}; repeat the command, or remove [blobs] s3 from the config and empty the host's prefix yourself`,
+    );
   if (destination === "disk" && options.output !== "json")
     printLine(
       "all content is on the disk again; remove [blobs] s3 from the config before the next start",

@@ -371,8 +371,8 @@ export interface BucketFile {
 export interface BucketVersions {
   /** Whether the bucket keeps any. It is most reliable after a deletion. */
   areKept(): Promise<boolean>;
-  /** Whether an object whose name begins with `start` has an old version. */
-  hasOld(start: string): Promise<boolean>;
+  /** Lists the old versions of the objects whose names begin with `start`. */
+  listOld(start: string): AsyncIterable<{ readonly name: string; readonly bytes: number }>;
   /** Erases all versions of an object but the current one. */
   removeOld(name: string): Promise<void>;
 }

@@ -29,7 +29,7 @@ export interface Write {
 export class FileBlobErasure implements BlobErasure {
   readonly #deps: ErasureDeps;
 
-  #isRefused: (digest: Digest) => boolean = () => false;
+  #isRefused: ((digest: Digest) => boolean) | undefined;
 
   /** Bound: the transfers that are writing to the store. */
   readonly #writes = new Map<Write, Promise<unknown>>();
@@ -50,9 +50,13 @@ export class FileBlobErasure implements BlobErasure {
     this.#isRefused = isRefused;
   }
 
+  get knowsRefusals(): boolean {
+    return this.#isRefused !== undefined;
+  }
+
   /** The error for a blob that the store must not take; `undefined` for all others. */
   refusal(digest: Digest): CodedError | undefined {
-    if (!this.#isRefused(digest)) return undefined;
+    if (this.#isRefused?.(digest) !== true) return undefined;
     return new CodedError("TAKEN_DOWN", `blob ${digest} was taken down; see: smalti takedown ls`);
   }
 
@@ -106,20 +110,11 @@ export class FileBlobErasure implements BlobErasure {
       (index.lookup(digest)?.state ?? "withheld") === "withheld";
     const sizeOf = (digest: Digest): number => index.lookup(digest)?.location.size ?? 0;
     const isPackable = (digest: Digest): boolean => sizeOf(digest) <= limits.packedBlobBytesMax;
-    // After a backup was restored, the bucket may have packs that the index lacks.
-    const mayHaveUnknownPacks = digests.some(isPackable) && cold?.isInUse === true;
-    const isSalvaged =
-      !mayHaveUnknownPacks ||
-      (await cold.salvage().then(
-        () => true,
-        () => false,
-      ));
     const erased = new Set(digests.filter(isUnneeded));
     const packable = new Set([...erased].filter(isPackable));
     const sizes = new Set([...erased].map(sizeOf));
     const writes = [...this.#writes.keys()];
     const isBusy = (one: Digest): boolean =>
-      (packable.has(one) && !isSalvaged) ||
       writes.some(({ digest, isRecipe }) => digest === one || isRecipe === true);
     index.remove([...erased]);
     await state.flushed();

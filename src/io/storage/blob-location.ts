@@ -18,6 +18,8 @@ export function isBlobObjectName(name: string): boolean {
   return /^(packs\/000[0-9a-f]{5}\.log|large\/[0-9a-f]{64})$/.test(name);
 }
 
+export const isPackName = (name: string): boolean => name.startsWith("packs/");
+
 /** The inverse of {@link packName}. */
 export function packNumber(name: string): number {
   return Number.parseInt(name.slice("packs/".length), 16);

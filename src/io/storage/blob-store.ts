@@ -35,6 +35,7 @@ const reindexBatchSize = 32_768;
 
 /** A blob store in files. */
 export class FileBlobStore implements BlobStore {
+  readonly #directory: string;
   readonly #state: StateStore;
   readonly #index: BlobIndex;
   readonly #packs: FileRecordLog;
@@ -67,6 +68,7 @@ export class FileBlobStore implements BlobStore {
       this.erasure.during({ digest }, () => this.expandRecipe(digest));
     this.shared =
       deps.isShared && deps.cold === undefined ? new SharedFiles(deps.large, expand) : undefined;
+    this.#directory = deps.directory;
     this.#state = deps.state;
     this.#index = new BlobIndex(deps.state, deps.large.volumes);
     this.#packs = deps.packs;
@@ -93,7 +95,12 @@ export class FileBlobStore implements BlobStore {
 
   /** Starts to move files to or from the bucket, if there is one. */
   startUploads(): void {
-    const parts = { state: this.#state, index: this.#index, packs: this.#packs };
+    const parts = {
+      directory: this.#directory,
+      state: this.#state,
+      index: this.#index,
+      packs: this.#packs,
+    };
     this.cold?.start(new ImmutableBlobFiles({ ...parts, store: this, large: this.#large.files }));
   }
 

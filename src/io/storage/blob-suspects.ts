@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { BoundedMap, type Digest } from "../../core/base/index.ts";
+import { BoundedMap, type Digest, limits } from "../../core/base/index.ts";
 import { diskSpace } from "../files/index.ts";
 import {
   BlobError,
@@ -175,6 +175,10 @@ export class FileBlobSuspects implements BlobSuspects {
         ? this.#recheckLarge(digest)
         : this.#recheckPacked(digest, location),
     );
+    if (this.#isSuspect(digest) && location.size <= limits.packedBlobBytesMax) {
+      const pack = location.kind === "packed" ? fileName(digest, location) : undefined;
+      await this.#deps.cold?.search(pack, isForced);
+    }
     if (index.get(digest) !== undefined) return true;
     const ms = performance.now() - startedMs;
     if (ms >= pause.cheapMs) this.#pausedUntilMs.set(digest, startedMs + pause.factor * ms);
@@ -186,13 +190,12 @@ export class FileBlobSuspects implements BlobSuspects {
   }
 
   async #recheckPacked(digest: Digest, location: PackedLocation): Promise<void> {
-    const { index, cold, readPacked } = this.#deps;
+    const { index, readPacked } = this.#deps;
     try {
       await readPacked(digest, location);
       if (this.#isSuspect(digest)) index.change(digest, "stored");
     } catch (error) {
       if (!indicatesDamage(error)) throw error;
-      await cold?.salvage();
     }
   }
 

@@ -47,7 +47,7 @@ export class ClaimedBucket implements Bucket {
     const { versions } = bucket;
     this.versions = versions && {
       areKept: () => versions.areKept(),
-      hasOld: (start) => versions.hasOld(start),
+      listOld: (start) => versions.listOld(start),
       removeOld: (name) => this.#checkListing().then(() => versions.removeOld(name)),
     };
     this.#bucket = bucket;
@@ -163,9 +163,20 @@ export class ClaimedBucket implements Bucket {
     await this.#bucket.remove(name);
   }
 
-  async *list(): ReturnType<Bucket["list"]> {
+  async *list(start?: string): ReturnType<Bucket["list"]> {
     await this.#checkListing();
-    yield* this.#bucket.list();
+    yield* this.#bucket.list(start);
+  }
+
+  /** Runs reads of one object. Returns `undefined` if they fail while the bucket works; an outage throws BucketError. */
+  async unlessUnreadable<T>(read: () => Promise<T>): Promise<T | undefined> {
+    try {
+      return await read();
+    } catch (error) {
+      if (!(error instanceof BucketError)) throw error;
+      await this.#checkOwner();
+      return undefined;
+    }
   }
 
   /** An empty listing proves nothing unless the service lists the owner. Some store `a//b` as `a/b`, and do not. */

@@ -1,146 +1,97 @@
-import { stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Backoff, BoundedSet, messageOf } from "../../core/base/index.ts";
-import { unlessAbsent } from "../files/index.ts";
-import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
+import { Backoff, messageOf } from "../../core/base/index.ts";
+import type { BlobsReport, StateStore } from "../ports/index.ts";
+import { isPackName } from "./blob-location.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
+import { BucketDeletions } from "./bucket-deletions.ts";
 import { BucketReads } from "./bucket-reads.ts";
+import { BucketUploads } from "./bucket-uploads.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
 import { recoverFromBucket } from "./cold-recovery.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
-import { localPath } from "./large-directory.ts";
 import { MigrationToDisk } from "./migration-to-disk.ts";
 import { isObjectIntact } from "./object-integrity.ts";
 import { OldVersions } from "./old-versions.ts";
-import { adoptPack, isPackName, salvagePacks, unreadText } from "./pack-salvage.ts";
-import { RemovedPacks } from "./removed-packs.ts";
 import { UnreadPacks } from "./unread-packs.ts";
 
-/** Most concurrent uploads. */
-const uploadConcurrency = 4;
 /** Delay between two passes, milliseconds. While the bucket fails, exponential backoff doubles it up to `maxMs`. */
 const passDelay = { firstMs: 500, maxMs: 60_000 };
+/** Longest time without a pass, milliseconds. */
+const idleMaxMs = 86_400_000;
 /** Minimum delay if the cache is full and all its files are in use, milliseconds. */
 const fullCacheDelayMs = 5000;
 /** Most new large files that are remembered for the next pass. With more, it looks at all files. */
 const newFilesMax = 65_536;
-const refusedMax = 4096;
-/** Time between two attempts to read a damaged pack, and after which a waiting erasure is reported; milliseconds. */
-const rereadEveryMs = 600_000;
+/** Time after which a waiting erasure is reported, milliseconds. */
 const erasureLateMs = 60_000;
 
+interface ColdOptions {
+  readonly index: StateStore;
+  readonly bucket: ClaimedBucket;
+  readonly volumes: BlobVolumes;
+  readonly cacheBytes: number;
+  readonly onError?: (reason: string) => void;
+}
+
+/** The parts that need the files of the blob store. */
+interface Workers {
+  readonly files: ImmutableFiles;
+  readonly uploads: BucketUploads;
+  readonly deletions: BucketDeletions;
+  readonly unread: UnreadPacks;
+}
+
 /**
- * Cold storage: uploads the immutable files of a blob store to a bucket, deletes removed ones there, and migrates them
- * back to the disk on request.
+ * Cold storage: keeps a bucket in step with the immutable files of a blob store. It runs one pass at a time, so the
+ * upload and the deletion of an object never overlap.
  */
 export class ColdFiles {
+  readonly reads: BucketReads;
+  readonly cache: ColdCache;
   readonly #directory: string;
   readonly #index: ColdIndex;
   readonly #bucket: ClaimedBucket;
-  readonly #removedPacks: RemovedPacks;
   readonly #migration: MigrationToDisk;
   readonly #oldVersions: OldVersions;
-  readonly #unread: UnreadPacks;
-  /** When the unread packs were last read again, and since when an erasure has been waiting; milliseconds. */
-  #rereadMs = Number.NEGATIVE_INFINITY;
-  #erasingSinceMs: number | undefined;
-  readonly reads: BucketReads;
-  readonly cache: ColdCache;
   readonly #onError: (reason: string) => void;
   readonly #stop = new AbortController();
-  #files: ImmutableFiles | undefined;
-  #salvaging: Promise<void> | undefined;
+  #workers: Workers | undefined;
   #running: Promise<unknown> = Promise.resolve();
   #wake: () => void = () => undefined;
   /** Notifications of work: all, and those that a successful pass has seen at its start. */
   readonly #notifications = { received: 1, served: 0 };
   /** The large files that were stored since the last pass; `undefined` if unknown. Bound: `newFilesMax`. */
   #newFiles: Set<string> | undefined;
-  /** Files that were repaired during a migration to the disk. Bound: the suspects. */
-  readonly #replaced = new Set<string>();
-  /** Files whose upload has failed before. */
-  readonly #refused = new BoundedSet<string>(refusedMax, "oldest");
-  /** Whether there may be files to delete. */
-  #hasDeletions = true;
+  /** Since when an erasure has been waiting for a pass, milliseconds. */
+  #erasingSinceMs: number | undefined;
   #isBusy = true;
-  readonly #wasInUse: boolean;
-  /** Files that still have to be moved. */
-  #remaining = 0;
+  /** False once this process has left the bucket. An index that says so may come from a backup. */
+  #mayHaveContent = true;
   #lastError: string | undefined;
-  /** Why the bucket refused to delete a file. Some credentials may write but not delete. */
-  #deleteError: string | undefined;
-  /** Deletion continues after this file. */
-  #deleteCursor: string | undefined;
 
-  constructor(
-    directory: string,
-    options: {
-      readonly index: StateStore;
-      readonly bucket: ClaimedBucket;
-      readonly volumes: BlobVolumes;
-      readonly cacheBytes: number;
-      readonly onError?: (reason: string) => void;
-    },
-  ) {
+  constructor(directory: string, { index: state, bucket, volumes, ...options }: ColdOptions) {
+    const [index, { signal }] = [new ColdIndex(state), this.#stop];
     this.#directory = directory;
-    this.#index = new ColdIndex(options.index);
-    this.#removedPacks = new RemovedPacks(this.#index);
-    this.#bucket = options.bucket;
+    this.#index = index;
+    this.#bucket = bucket;
     this.#onError = options.onError ?? (() => undefined);
-    this.#unread = new UnreadPacks(options.index);
-    this.#oldVersions = new OldVersions(options.index, options.bucket.versions);
-    this.reads = new BucketReads({
-      bucket: options.bucket,
-      index: this.#index,
-      signal: this.#stop.signal,
-      onError: this.#onError,
-    });
+    this.#oldVersions = new OldVersions(state, bucket.versions, index);
+    const reads = new BucketReads({ bucket, index, signal, onError: this.#onError });
+    const parts = { directory, index, bucket, reads, volumes, signal };
+    this.reads = reads;
     this.cache = new ColdCache({
-      directory,
-      index: this.#index,
-      reads: this.reads,
-      volumes: options.volumes,
+      ...parts,
       cacheBytes: options.cacheBytes,
-      signal: this.#stop.signal,
       onFull: () => this.#wake(),
       // The object of a suspect may be the damaged copy.
-      isPinned: (name) => this.target === "disk" || this.#files?.hasSuspect(name) === true,
-      isIntact: async (name, size) => (await this.#files?.isIntactLocally(name, size)) === true,
-      isObjectIntact: (name, size) => isObjectIntact(this.reads, name, size),
-      onMismatch: (name) => this.#uploadAgain(name),
+      isPinned: (name) => this.target === "disk" || this.#workers?.files.hasSuspect(name) === true,
+      isIntact: (name, size) => this.#isIntactLocally(name, size),
+      isObjectIntact: (name, size) => isObjectIntact(reads, name, size),
+      onMismatch: (name) => this.replace(name),
     });
-    this.#migration = new MigrationToDisk({
-      directory,
-      index: this.#index,
-      bucket: this.#bucket,
-      cache: this.cache,
-      reads: this.reads,
-      volumes: options.volumes,
-      signal: this.#stop.signal,
-    });
-    this.#wasInUse = this.isInUse;
-  }
-
-  #uploadAgain(name: string): void {
-    this.#index.set(name, undefined);
-    if (isPackName(name)) this.#salvaging = undefined;
-    this.notifyStored(name);
-  }
-
-  /** Reports that an object is missing or damaged. Returns whether the disk has an intact file, which then replaces it. */
-  async repairObject(name: string): Promise<boolean> {
-    const size = this.#index.sizeOf(name);
-    let isRepaired = size === undefined;
-    const check = async (): Promise<boolean> =>
-      size !== undefined && (await this.#files?.isIntactLocally(name, size)) === true;
-    await this.cache.unlessChanged(name, check, (isIntact) => {
-      isRepaired ||= isIntact;
-      if (isIntact && this.target === "s3" && this.#index.sizeOf(name) === size)
-        this.#uploadAgain(name);
-    });
-    return isRepaired;
+    this.#migration = new MigrationToDisk({ ...parts, cache: this.cache });
   }
 
   /** Runs {@link recoverFromBucket}. */
@@ -149,8 +100,24 @@ export class ColdFiles {
   }
 
   start(files: ImmutableFiles): void {
-    this.#files = files;
-    this.#running = Promise.all([this.#run(files), this.reads.monitor()]);
+    const parts = {
+      directory: this.#directory,
+      bucket: this.#bucket,
+      index: this.#index,
+      cache: this.cache,
+      oldVersions: this.#oldVersions,
+      signal: this.#stop.signal,
+      files,
+    };
+    const uploads = new BucketUploads({ ...parts, discard: (name) => this.#discard(name) });
+    const deletions = new BucketDeletions({
+      ...parts,
+      uploadPacks: () => uploads.run([]),
+      onNameFreed: () => this.notifyWork(),
+    });
+    const unread = new UnreadPacks({ ...parts, onRead: () => this.#requestDeletions(true) });
+    this.#workers = { files, uploads, deletions, unread };
+    this.#running = Promise.all([this.#run(this.#workers), this.reads.monitor()]);
   }
 
   async close(): Promise<void> {
@@ -167,32 +134,37 @@ export class ColdFiles {
 
   set target(target: BlobsReport["in"]) {
     this.#index.target = target;
+    this.#mayHaveContent ||= target === "s3";
     this.#newFiles = undefined;
-    if (target === "s3") for (const name of this.#replaced) this.replace(name);
-    if (target === "s3") this.#replaced.clear();
     this.notifyWork();
   }
 
-  /** False once all content has left the bucket. */
-  get isInUse(): boolean {
-    return this.target !== "disk" || this.#bucket.isClaimed || !this.#index.isEmpty;
+  /** Throws DISK_FULL if the content of the bucket does not fit on the disk. */
+  checkRoom(): Promise<void> {
+    return this.#migration.checkRoom();
   }
 
   report(): BlobsReport {
-    const { files, bytes } = this.#index.totals;
-    const { target, where } = { target: this.target, where: this.#bucket.where };
-    const isSettled = !this.#hasWork && !this.#isBusy;
-    const progress = {
-      waiting: this.#remaining,
-      isSettled,
+    const { uploads, unread } = this.#workers ?? {};
+    const { target } = this;
+    return {
+      in: target,
+      where: this.#bucket.where,
+      ...this.#index.totals,
+      hereBytes: this.cache.localBytes,
+      waiting: target === "disk" ? this.#migration.remaining : (uploads?.remaining ?? 0),
+      isSettled: !this.#hasWork && !this.#isBusy && unread?.isSettled === true,
       trouble:
         this.#lastError ??
         this.reads.problem ??
         this.cache.mismatches.problem ??
-        this.#deleteError ??
+        this.#leftovers ??
         this.#lateErasure,
     };
-    return { in: target, where, files, bytes, hereBytes: this.cache.localBytes, ...progress };
+  }
+
+  get #leftovers(): string | undefined {
+    return this.#workers?.unread.problem ?? this.#workers?.deletions.problem;
   }
 
   get #lateErasure(): string | undefined {
@@ -207,8 +179,8 @@ export class ColdFiles {
     return this.#notifications.received > this.#notifications.served;
   }
 
-  #path(name: string): string {
-    return localPath(this.#directory, name);
+  async #isIntactLocally(name: string, size: number): Promise<boolean> {
+    return (await this.#workers?.files.isIntactLocally(name, size)) === true;
   }
 
   // ── notifications from the blob store ──
@@ -226,129 +198,143 @@ export class ColdFiles {
   }
 
   /** Reports that a file was removed. It is deleted from the bucket as soon as that is reachable. */
-  scheduleDeletion(
-    name: string,
-    { isErasing = false }: { readonly isErasing?: boolean } = {},
-  ): void {
-    if (isErasing && this.isInUse) this.#erasingSinceMs ??= performance.now();
-    if (this.#index.sizeOf(name) !== undefined) this.#delete(name);
-    else if (isPackName(name)) this.#onRemoved(name);
+  scheduleDeletion(name: string): void {
+    const index = this.#index;
+    const isAttached = index.sizeOf(name) !== undefined;
+    // The compaction has not read the object, which may have what the local pack lacks.
+    if (isPackName(name) && !isAttached) index.setFingerprint(name, undefined);
+    const mayExist = isPackName(name) && this.#mayHaveContent;
+    if (isAttached || mayExist || index.isDetached(name)) this.#discard(name);
   }
 
-  /** Also deletes an object that the index lacks, because it is suspect or the response to its upload was lost. */
+  /** Reports that a blob was erased, with the name that it has as a large file. The index may lack objects that hold it. */
   scheduleErasure(name: string): void {
-    if (!this.isInUse) return;
-    this.#erasingSinceMs ??= performance.now();
-    this.#delete(name);
+    if (!this.#mayHaveContent) return;
+    this.prioritiseDeletions();
+    this.#workers?.unread.requestListing();
+    this.#discard(name);
   }
 
-  #delete(name: string): void {
-    this.#index.set(name, "remove");
-    this.#onRemoved(name);
+  /** Makes uploads wait for the deletions so far, which belong to an erasure. */
+  prioritiseDeletions(): void {
+    if (this.#mayHaveContent) this.#erasingSinceMs ??= performance.now();
   }
 
-  #onRemoved(name: string): void {
-    if (isPackName(name)) this.#removedPacks.onRemoved();
-    this.#hasDeletions = true;
+  #discard(name: string): void {
+    this.#index.detach(name, { isDispensable: true });
+    this.#requestDeletions(isPackName(name));
+  }
+
+  #requestDeletions(hasMovedBlobs: boolean): void {
+    this.#workers?.deletions.request({ hasMovedBlobs });
     this.notifyWork();
   }
 
-  /** Reports that the disk has an intact copy of a suspect. Its object may be damaged, so an upload replaces it. */
+  /** Reports that the disk has an intact copy of a file whose object may be damaged. An upload replaces that. */
   replace(name: string): void {
-    if (this.target === "disk") this.#replaced.add(name);
-    else if (this.#index.sizeOf(name) !== undefined) this.#index.set(name, undefined);
-    this.notifyStored(name);
+    if (this.#index.sizeOf(name) !== undefined) this.#index.detach(name, { isDispensable: false });
+    if (isPackName(name)) this.#requestDeletions(false);
+    else this.notifyStored(name);
   }
 
-  /** Looks for a needed file that the index lacks: a listing may have omitted it. Throws BucketError. */
+  /** Reports that an object is missing or damaged. Returns whether the disk has an intact file, which then replaces it. */
+  async repairObject(name: string): Promise<boolean> {
+    const size = this.#index.sizeOf(name);
+    let isRepaired = size === undefined;
+    const check = async (): Promise<boolean> =>
+      size !== undefined && this.#isIntactLocally(name, size);
+    await this.cache.unlessChanged(name, check, (isIntact) => {
+      isRepaired ||= isIntact;
+      if (isIntact && this.#index.sizeOf(name) === size) this.replace(name);
+    });
+    return isRepaired;
+  }
+
+  /** Attaches the object of a large file that the host needs and cannot read, if there is one. Throws BucketError. */
   async discover(name: string, size: number): Promise<void> {
-    const isUnknown = (): boolean =>
-      !this.cache.isUploaded(name) && !this.#index.isPendingDeletion(name);
-    if (!this.#bucket.isClaimed || size === 0 || !isUnknown()) return;
+    const isWanted = (): boolean =>
+      !this.cache.isUploaded(name) && !this.#index.isDispensable(name);
+    if (!this.#mayHaveContent || size === 0 || !isWanted()) return;
     if ((await this.#bucket.get(name, size - 1, size))?.length !== 1) return;
-    if (!isUnknown() || this.#files?.hasSuspect(name) !== true) return;
-    this.#index.set(name, size);
+    if (!isWanted() || this.#workers?.files.has(name) !== true) return;
+    this.#index.attach(name, size);
     await this.cache.createHole(name);
     this.notifyWork();
   }
 
-  /** Runs {@link salvagePacks}, until it has succeeded once, and then has these packs deleted. Throws BucketError. */
-  async salvage(): Promise<void> {
-    const files = this.#files;
-    if (files === undefined) return;
-    const hasIntactCopy = async (name: string, bytes: number): Promise<boolean> =>
-      (await unlessAbsent(this.#path(name), stat))?.size === bytes &&
-      files.isIntactLocally(name, bytes);
-    this.#salvaging ??= salvagePacks(this.#bucket, this.#index, {
-      adopt: (...args) => files.adopt(...args),
-      hasIntactCopy,
-    }).then(
-      (names) => {
-        for (const name of names) if (this.#index.sizeOf(name) === undefined) this.#delete(name);
-      },
-      (error: unknown) => {
-        this.#salvaging = undefined;
-        throw error;
-      },
-    );
-    await this.#salvaging;
+  /** Runs {@link UnreadPacks.search}. */
+  async search(pack: string | undefined, isForced: boolean): Promise<void> {
+    if (!this.#mayHaveContent) return;
+    await this.#workers?.unread.search(pack, isForced);
+    if (this.#workers?.unread.idleMs === 0) this.#wake();
   }
 
-  // ── moving files ──
+  // ── passes ──
 
-  async #run(files: ImmutableFiles): Promise<void> {
-    await this.cache.measure();
+  async #run(workers: Workers): Promise<void> {
     const backoff = new Backoff(passDelay);
     // The first delay is for successful passes, so a failure starts with the second.
     backoff.next();
-    while (!this.#stop.signal.aborted) {
+    for (let isMeasured = false; !this.#stop.signal.aborted; ) {
       this.#isBusy = true;
       const { received } = this.#notifications;
+      const previous = this.#lastError ?? this.#leftovers;
       try {
-        // Deletions come first: a bucket at its quota accepts no uploads, and a migration may be stuck.
-        await this.#deleteRemoved(files);
-        if (this.target === "disk") await this.#migrateToDisk(files);
-        else await this.#offload(files);
+        if (!isMeasured) await this.cache.measure();
+        isMeasured = true;
+        await this.#pass(workers);
         this.#notifications.served = received;
         this.#isBusy = false;
         this.#lastError = undefined;
         backoff.reset();
       } catch (error) {
-        const reason = messageOf(error);
-        if (this.#lastError === undefined) this.#onError(reason);
-        this.#lastError = reason;
+        this.#lastError = messageOf(error);
       }
-      const delayMs = backoff.next() * (0.5 + Math.random());
-      await this.#waitForNextPass(delayMs, this.#lastError === undefined);
+      const problem = this.#lastError ?? this.#leftovers;
+      if (problem !== undefined && previous === undefined) this.#onError(problem);
+      await this.#waitForNextPass(workers, backoff.next() * (0.5 + Math.random()));
     }
   }
 
-  /** Waits before the next pass. If the last pass succeeded and no work is left, it waits until there is some. */
-  async #waitForNextPass(ms: number, isIdle: boolean): Promise<void> {
-    if (this.#stop.signal.aborted) return;
-    const woken = new Promise<void>((resolve) => {
-      this.#wake = resolve;
-    });
-    if (isIdle && !this.#hasWork && !this.cache.isFull) {
-      const retryTimer = this.#deleteError && setTimeout(this.#wake, passDelay.maxMs).unref();
-      return woken.finally(() => clearTimeout(retryTimer));
-    }
-    const pause = sleep(this.#hasWork ? ms : Math.max(ms, fullCacheDelayMs), undefined, {
-      ref: false,
-      signal: this.#stop.signal,
-    });
-    await pause.catch(() => undefined);
+  async #pass(workers: Workers): Promise<void> {
+    const { deletions, unread } = workers;
+    // Deletions come first: a bucket at its quota accepts no uploads, and a migration may be stuck.
+    await deletions.sweep();
+    if (!deletions.isRequested) this.#erasingSinceMs = undefined;
+    if (this.#mayHaveContent) await unread.step();
+    await (this.target === "disk" ? this.#migrateToDisk(workers) : this.#offload(workers));
   }
 
-  async #offload(files: ImmutableFiles): Promise<void> {
+  /** If the last pass succeeded and no work is left, it waits until there is some. */
+  async #waitForNextPass({ deletions, unread }: Workers, ms: number): Promise<void> {
+    const { signal } = this.#stop;
+    if (signal.aborted) return;
+    const idleMs = Math.min(
+      this.#mayHaveContent ? unread.idleMs : idleMaxMs,
+      deletions.problem === undefined ? idleMaxMs : passDelay.maxMs,
+    );
+    if (this.#lastError === undefined && !this.#hasWork && !this.cache.isFull) {
+      let timer: NodeJS.Timeout | undefined;
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+        timer = setTimeout(resolve, Math.max(ms, idleMs)).unref();
+      });
+      return clearTimeout(timer);
+    }
+    const pauseMs = this.#hasWork ? ms : Math.max(ms, Math.min(idleMs, fullCacheDelayMs));
+    await sleep(pauseMs, undefined, { ref: false, signal }).catch(() => undefined);
+  }
+
+  async #offload({ uploads }: Workers): Promise<void> {
     // Earlier releases did not claim the bucket. No file may be evicted while this could be the wrong bucket.
     if (!this.#index.isEmpty) await this.#bucket.claim();
     if (this.#hasWork) {
       const newFiles = this.#newFiles;
+      const isErasing = (): boolean => this.#erasingSinceMs !== undefined;
       this.#newFiles = new Set();
       try {
-        await this.#uploadAll(files, newFiles, true);
-        if (this.#erasingSinceMs !== undefined) this.#newFiles = undefined;
+        await uploads.run(newFiles, isErasing);
+        if (isErasing()) this.#newFiles = undefined;
       } catch (error) {
         this.#newFiles = undefined;
         // A file that the bucket refuses must not keep the others on the disk.
@@ -359,190 +345,18 @@ export class ColdFiles {
     await this.cache.evict();
   }
 
-  /**
-   * Deletes removed files from the bucket, until it refuses one. A refusal does not block the other files: the next
-   * pass continues after the refused one.
-   */
-  async #deleteRemoved(files: ImmutableFiles): Promise<void> {
-    if (!this.#hasDeletions) return;
-    this.#hasDeletions = false;
-    await this.#rereadUnread(files);
-    const { isDue, obstacle } = await this.#removedPacks.release({
-      seal: () => files.seal(),
-      upload: () => this.#uploadAll(files, []),
-    });
-    const previousError = this.#deleteError;
-    try {
-      for (const [name, size] of this.#index.entriesWrapping(this.#deleteCursor)) {
-        if (this.#stop.signal.aborted) return;
-        if (size !== undefined || !isDue(name) || this.#unread.has(name)) continue;
-        this.#deleteCursor = name;
-        await this.#deleteObject(files, name);
-      }
-      await this.#oldVersions.sweep();
-      this.#deleteError = obstacle ?? this.#oldVersions.problem ?? this.#unreadProblem;
-    } catch (error) {
-      this.#deleteError = `removed files are still in the bucket: ${messageOf(error)}`;
-    }
-    // An erasure that came meanwhile has asked for another pass.
-    if (!this.#hasDeletions) this.#erasingSinceMs = undefined;
-    if (this.#deleteError === undefined) return;
-    this.#hasDeletions = true;
-    if (previousError === undefined) this.#onError(this.#deleteError);
-  }
-
-  /** Takes the blobs out of the packs that had gaps. A failure leaves them for the next attempt. */
-  async #rereadUnread(files: ImmutableFiles): Promise<void> {
-    if (performance.now() < this.#rereadMs + rereadEveryMs) return;
-    const reread = async (pack: {
-      readonly name: string;
-      readonly bytes: number;
-    }): Promise<void> => {
-      this.#rereadMs = performance.now();
-      const isGone = (await this.#bucket.get(pack.name, 0, 1)) === undefined;
-      const adopt = (blobs: AsyncIterable<Uint8Array>): Promise<void> =>
-        files.adopt(blobs, new Set());
-      if (!isGone && !(await adoptPack(this.#bucket, pack, adopt))) return;
-      this.#unread.set(pack.name, undefined);
-      this.#removedPacks.onRemoved();
-    };
-    for (const pack of this.#unread.all()) await reread(pack).catch(() => undefined);
-  }
-
-  get #unreadProblem(): string | undefined {
-    const pack = this.#unread.all().find(({ name }) => this.#index.isPendingDeletion(name));
-    return pack && unreadText(pack.name);
-  }
-
-  /** With `yieldsToErasure`, it ends early when an erasure is waiting. */
-  async #uploadAll(
-    files: ImmutableFiles,
-    large: Iterable<string> | undefined,
-    yieldsToErasure = false,
-  ): Promise<void> {
-    this.#remaining = 0;
-    for await (const name of files.names(large))
-      if (this.#index.sizeOf(name) === undefined) this.#remaining++;
-    const names = this.#refusedLast(files.names(large));
-    let failure: unknown;
-    const recordFailure = (error: unknown): void => {
-      failure ??= error;
-    };
-    const isOver = (): boolean =>
-      this.#stop.signal.aborted ||
-      this.target === "disk" ||
-      (yieldsToErasure && this.#erasingSinceMs !== undefined);
-    const worker = async (): Promise<void> => {
-      for (let entry = await names.next(); !entry.done; entry = await names.next()) {
-        if (isOver()) return;
-        if (this.#index.sizeOf(entry.value) !== undefined) continue;
-        // Expanding a recipe (delta) may fail for lack of disk space until other files have been evicted.
-        const isIntact = await files.isIntact(entry.value).catch(recordFailure);
-        if (isIntact === true) await this.#upload(entry.value);
-        this.#remaining = Math.max(0, this.#remaining - 1);
-        await this.cache.evict();
-      }
-    };
-    const results = await Promise.allSettled(Array.from({ length: uploadConcurrency }, worker));
-    for (const result of results) if (result.status === "rejected") throw result.reason;
-    if (failure !== undefined) throw failure;
-  }
-
-  /** So files that the bucket keeps refusing block no others. */
-  async *#refusedLast(names: AsyncIterable<string>): AsyncGenerator<string, undefined> {
-    const refused: string[] = [];
-    for await (const name of names)
-      if (this.#refused.has(name)) refused.push(name);
-      else yield name;
-    // A new order gives each of them its turn.
-    const first = Math.floor(Math.random() * refused.length);
-    yield* [...refused.slice(first), ...refused.slice(0, first)];
-  }
-
-  async #upload(name: string): Promise<void> {
-    const stats = await unlessAbsent(this.#path(name), (path) => stat(path));
-    if (stats === undefined) return;
-    try {
-      const isReplacing = await this.#prepareUpload(name);
-      await this.#bucket.put(name, { path: this.#path(name), bytes: stats.size });
-      if (isReplacing) await this.#onReplaced(name);
-      else if (!isPackName(name)) this.#oldVersions.forget(name);
-    } catch (error) {
-      this.#hasDeletions = true;
-      this.#refused.add(name);
-      throw error;
-    }
-    this.#index.set(name, stats.size);
-    this.cache.onUploaded(name, stats.size);
-    // The file may have been removed during the upload.
-    const stillExists = (await unlessAbsent(this.#path(name), stat))?.size === stats.size;
-    if (!stillExists) this.scheduleDeletion(name);
-  }
-
-  /** The earlier pack of this name may have held other blobs, which no later erasure would find. */
-  async #onReplaced(name: string): Promise<void> {
-    await this.#oldVersions.add(name);
-    this.#hasDeletions = true;
-    this.notifyWork();
-  }
-
-  /**
-   * Until its upload is confirmed, the object counts as one to delete: an erasure would not find it otherwise. Returns
-   * whether the upload replaces a pack.
-   */
-  async #prepareUpload(name: string): Promise<boolean> {
-    const isPack = isPackName(name);
-    const isReplacing = isPack && (await this.#bucket.get(name, 0, 1)) !== undefined;
-    if (isReplacing) await this.#salvageBeforeReplacing(name);
-    this.#index.set(name, "unconfirmed");
-    // The erasure of a large file knows its name without the index.
-    if (isPack) await this.#index.flushed();
-    return isReplacing;
-  }
-
-  async #salvageBeforeReplacing(name: string): Promise<void> {
-    await this.salvage();
-    if (this.#index.isPendingDeletion(name)) return;
-    this.#salvaging = undefined;
-    throw new BucketError(this.#bucket.where, `${name} exists, but the listing omits it`);
-  }
-
-  /** An index from a backup may predate the confirmation of an upload, and the eviction that followed. */
-  async #mayBeOnlyCopy(files: ImmutableFiles, name: string): Promise<boolean> {
-    if (!this.#index.isUnconfirmed(name)) return false;
-    const size = (await unlessAbsent(this.#path(name), (path) => stat(path)))?.size ?? 0;
-    return size > 0 && !(await files.isIntactLocally(name, size));
-  }
-
-  async #deleteObject(files: ImmutableFiles, name: string): Promise<void> {
-    if ((await this.#mayBeOnlyCopy(files, name)) && this.#index.isUnconfirmed(name))
-      return this.#uploadAgain(name);
-    // After a crash, the index must not say that the bucket has the file.
-    await this.#index.flushed();
-    await this.#bucket.remove(name);
-    await this.#oldVersions.add(name);
-    if (this.#index.sizeOf(name) === undefined) this.#index.set(name, undefined);
-  }
-
-  /** Throws DISK_FULL if the content of the bucket does not fit on the disk. */
-  checkRoom(): Promise<void> {
-    return this.#migration.checkRoom();
-  }
-
-  async #migrateToDisk(files: ImmutableFiles): Promise<void> {
-    // A backup may be older than the claim.
-    if (this.#bucket.isClaimed || this.#wasInUse) await this.salvage();
-    for await (const { name, size } of files.largeSuspects()) await this.discover(name, size);
-    await this.#migration.run(files, {
-      onProgress: (remaining) => {
-        this.#remaining = remaining;
-      },
-      onRestored: (name) => this.scheduleDeletion(name),
-      deleteRestored: async () => {
-        await this.#deleteRemoved(files);
-        // Some credentials can never delete, so a failure does not stop the migration. But it may have passed.
-        if (this.#deleteError !== undefined) await this.#deleteRemoved(files);
-      },
-    });
+  async #migrateToDisk({ files, deletions, unread }: Workers): Promise<void> {
+    await this.#migration
+      .run(files, {
+        discover: (name, size) => this.discover(name, size),
+        onRestored: (name) => this.#discard(name),
+      })
+      .finally(() => deletions.sweep());
+    if (!this.#mayHaveContent) return;
+    await unread.list();
+    if (await this.#migration.findUnknownFiles(files)) return this.#requestDeletions(false);
+    if (this.target !== "disk" || !this.#index.isEmpty || !unread.isSettled) return;
+    await this.#bucket.release();
+    this.#mayHaveContent = this.target !== "disk";
   }
 }

@@ -1,16 +1,15 @@
 import { type FileHandle, open, readdir, rename } from "node:fs/promises";
 import { syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
-import { isBlobObjectName, packedType, packName, packNumber } from "./blob-location.ts";
+import { isBlobObjectName, isPackName, packedType, packName, packNumber } from "./blob-location.ts";
 import { hashPrefix } from "./checksums.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { extendFile, restoreUnitBytes } from "./cold-cache.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
-import { isPackName, objectReader } from "./pack-salvage.ts";
+import { fingerprintOfObject, objectReader } from "./pack-objects.ts";
 import { packedRecords, scanPack } from "./packed-records.ts";
 import { headBytes } from "./record-reader.ts";
-import type { UnreadPacks } from "./unread-packs.ts";
 
 /**
  * Restores what the index knew about the bucket, after the index was lost or outdated. Files that the disk lacks become
@@ -19,13 +18,14 @@ import type { UnreadPacks } from "./unread-packs.ts";
 export async function recoverFromBucket(directory: string, deps: RecoveryDeps): Promise<number> {
   // The old entries still tell a wrong bucket from an empty one.
   await deps.bucket.verifyOwner();
-  for (const [name] of deps.index.entries()) deps.index.set(name, undefined);
+  for (const [name] of deps.index.entries()) deps.index.forget(name);
+  for (const name of deps.index.unread) deps.index.setUnread(name, false);
   const packs = new Map<string, number>();
   for await (const { name, bytes } of deps.bucket.list()) {
     if (!isBlobObjectName(name)) continue;
     if (isPackName(name)) packs.set(name, bytes);
     else if (await standsFor(localPath(directory, name), { name, bytes }))
-      deps.index.set(name, bytes);
+      deps.index.attach(name, bytes);
   }
   // An unfinished migration was ordered for other volumes, and these may be empty mount points.
   if (packs.size > 0 || !deps.index.isEmpty) deps.index.target = "s3";
@@ -68,11 +68,16 @@ async function recoverPacks(
     .filter(isBlobObjectName);
   let highest = highestNumber([...packs.keys(), ...local]);
   for (const [name, bytes] of packs) {
-    // After a backup was restored, the disk and the bucket may have different packs of one name. Both are kept.
-    while (!(await matchObject(pathOf(name), { bucket, name, bytes })))
-      await rename(pathOf(name), pathOf(packName(++highest)));
-    // A longer local file was appended to after it was uploaded.
-    if ((await extendFile(pathOf(name), bytes)) === bytes) index.set(name, bytes);
+    const attach = async (): Promise<boolean> => {
+      // After a backup was restored, the disk and the bucket may have different packs of one name. Both are kept.
+      while (!(await matchObject(pathOf(name), { bucket, name, bytes })))
+        await rename(pathOf(name), pathOf(packName(++highest)));
+      // A longer local file was appended to after it was uploaded.
+      return (await extendFile(pathOf(name), bytes)) === bytes;
+    };
+    // It stays unread until `scanningBucket` has seen all its records.
+    index.setUnread(name, true);
+    if (await bucket.unlessUnreadable(attach)) index.attach(name, bytes);
   }
   // Packs without a live blob were deleted from the bucket, but their numbers stay in use.
   for (let i = 0; i <= highest + 1; i++) await extendFile(pathOf(packName(i)), 0);
@@ -129,21 +134,22 @@ function isHole(bytes: Buffer): boolean {
 }
 
 /** Returns a scan of packs that reads those in the bucket from there, since they may not fit on the disk. */
-export function scanningBucket(
-  { bucket, index }: RecoveryDeps,
-  unread: UnreadPacks,
-): typeof scanPack {
+export function scanningBucket({ bucket, index }: RecoveryDeps): typeof scanPack {
   return async function* (segment, start, end) {
     const name = packName(segment.number);
     if (index.sizeOf(name) === undefined) return yield* scanPack(segment, start, end);
-    let explained = start;
-    for await (const { offset, bytes } of packedRecords(objectReader(bucket, name), {
-      start,
-      end,
-    })) {
+    const records = packedRecords(objectReader(bucket, name), { start, end });
+    let explained = 0;
+    for (;;) {
+      const { value: record } = (await bucket.unlessUnreadable(() => records.next())) ?? {};
+      if (record === undefined) break;
+      const { offset, bytes } = record;
       explained += headBytes + bytes.length;
       yield { position: { segment: segment.number, offset }, type: packedType, bytes };
     }
-    if (explained < end) unread.set(name, end);
+    if (explained < end) return;
+    const fingerprint = await bucket.unlessUnreadable(() => fingerprintOfObject(bucket, name, end));
+    index.setFingerprint(name, fingerprint);
+    index.setUnread(name, fingerprint === undefined);
   };
 }

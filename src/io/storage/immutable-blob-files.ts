@@ -1,5 +1,7 @@
+import { stat } from "node:fs/promises";
 import { bigEndian, type Digest, hasCode, isDigest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
+import { unlessAbsent } from "../files/index.ts";
 import {
   BlobError,
   type BlobStore,
@@ -7,9 +9,11 @@ import {
   type StateStore,
   StorageError,
 } from "../ports/index.ts";
+import type { FileBlobErasure } from "./blob-erasure.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { packedType, packName, packNumber } from "./blob-location.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
+import { localPath } from "./large-directory.ts";
 import { ignoreDataLoss, type LargeFiles, largeName } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
@@ -26,10 +30,14 @@ export function packEndMark({ end }: FileRecordLog): [string, Uint8Array] {
 const adoptedBatchSize = 256;
 const sealAttemptsMax = 16;
 
-type Store = BlobStore & { expandRecipe(digest: Digest): Promise<void> };
+type Store = BlobStore & {
+  readonly erasure: FileBlobErasure;
+  expandRecipe(digest: Digest): Promise<void>;
+};
 
 /** The immutable files of a blob store: full packs, and large blobs. */
 export class ImmutableBlobFiles implements ImmutableFiles {
+  readonly #directory: string;
   readonly #store: Store;
   readonly #packs: FileRecordLog;
   readonly #large: LargeFiles;
@@ -39,12 +47,14 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   readonly #damagedPacks = new Set<string>();
 
   constructor(deps: {
+    readonly directory: string;
     readonly store: Store;
     readonly packs: FileRecordLog;
     readonly large: LargeFiles;
     readonly state: StateStore;
     readonly index: BlobIndex;
   }) {
+    this.#directory = deps.directory;
     this.#store = deps.store;
     this.#packs = deps.packs;
     this.#large = deps.large;
@@ -66,13 +76,16 @@ export class ImmutableBlobFiles implements ImmutableFiles {
       if (kind === "large") yield largeName(digest);
   }
 
-  async seal(): Promise<void> {
+  async seal(options?: { readonly firstOpen: number }): Promise<void> {
     await this.#packs.resume();
     const { segment, offset } = this.#packs.end;
+    const firstOpen = options?.firstOpen ?? (offset > 0 ? segment + 1 : segment);
     // A concurrent append puts the rotation off until the next sync, and a full disk until there is space.
-    for (let attempt = 0; offset > 0 && this.#packs.end.segment === segment; attempt++) {
-      if (attempt === sealAttemptsMax) throw new DiskFullError("no new pack can be created");
-      await this.#packs.seal();
+    for (let failures = 0; this.#packs.end.segment < firstOpen; ) {
+      if (failures === sealAttemptsMax) throw new DiskFullError("no new pack can be created");
+      const before = this.#packs.end.segment;
+      await this.#packs.seal({ evenIfEmpty: true });
+      failures = this.#packs.end.segment > before ? 0 : failures + 1;
     }
     const mark = packEndMark(this.#packs);
     await this.#packs.sync();
@@ -96,15 +109,30 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     return true;
   }
 
+  async localSize(name: string): Promise<number> {
+    const path = localPath(this.#directory, name);
+    return (await unlessAbsent(path, () => stat(path)))?.size ?? 0;
+  }
+
+  has(name: string): boolean {
+    const digest = digestInName(name);
+    return digest !== undefined && this.#store.state(digest) !== undefined;
+  }
+
   hasSuspect(name: string): boolean {
     const digest = digestInName(name);
     if (digest !== undefined) return this.#store.state(digest) === "suspect";
     return this.#index.packedIn(packNumber(name), "suspect").length > 0;
   }
 
-  async *largeSuspects(): ReturnType<ImmutableFiles["largeSuspects"]> {
-    for await (const [digest, { kind, size }] of this.#index.entries("suspect"))
-      if (kind === "large") yield { name: largeName(digest), size };
+  expect(name: string, size: number): void {
+    const digest = digestInName(name);
+    if (digest !== undefined && !this.has(name)) this.#store.suspects.add({ digest, size });
+  }
+
+  async recheckLargeSuspects(): Promise<void> {
+    for await (const [digest, { kind }] of this.#index.entries("suspect"))
+      if (kind === "large") await this.#store.suspects.recheck(digest);
   }
 
   hasWithheld(name: string): boolean {
@@ -128,7 +156,14 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     }
   }
 
-  async adopt(blobs: AsyncIterable<Uint8Array>, vanished: ReadonlySet<string>): Promise<void> {
+  get canAdopt(): boolean {
+    return this.#store.erasure.knowsRefusals;
+  }
+
+  async adopt(
+    blobs: AsyncIterable<Uint8Array>,
+    isDoubtful: (pack: string) => boolean,
+  ): Promise<void> {
     let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
     const flush = (): Promise<void> =>
       this.#store.putSmall(batch).catch((error: unknown) => {
@@ -137,7 +172,7 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     for await (const bytes of blobs) {
       const digest = sha256(bytes);
       if (this.#store.state(digest) === "withheld") await this.#adoptWithheld(digest, bytes);
-      else await this.#suspectUnlessSafe(digest, vanished);
+      else await this.#suspectUnlessSafe(digest, isDoubtful);
       if ((this.#store.state(digest) ?? "suspect") !== "suspect") continue;
       if (batch.push({ digest, bytes }) < adoptedBatchSize) continue;
       await flush();
@@ -147,12 +182,11 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   }
 
   /** Makes a stored blob a suspect unless it can be read, from a file that is not lost when it is evicted. */
-  async #suspectUnlessSafe(digest: Digest, vanished: ReadonlySet<string>): Promise<void> {
+  async #suspectUnlessSafe(digest: Digest, isDoubtful: (pack: string) => boolean): Promise<void> {
     const location = this.#index.get(digest);
     if (location === undefined) return;
-    const hasVanished =
-      location.kind === "packed" && vanished.has(packName(location.position.segment));
-    if (hasVanished || (await this.#store.readMany([digest]).next()).done === true)
+    const isAtRisk = location.kind === "packed" && isDoubtful(packName(location.position.segment));
+    if (isAtRisk || (await this.#store.readMany([digest]).next()).done === true)
       this.#store.suspects.add({ digest, size: location.size });
   }
 

@@ -126,7 +126,7 @@ export class LargeRecovery {
       !hasChecksums ||
       this.#index.hasEntry(digest) ||
       this.#index.isRemoved(digest) ||
-      new ColdIndex(this.#state).isPendingDeletion(largeName(digest)) ||
+      new ColdIndex(this.#state).isDetached(largeName(digest)) ||
       !(this.#isInBucket(digest) || (await this.#large.files.hasSize({ digest, size })));
     if (!isDoubtful) return this.#index.set([[digest, { kind: "large", size }]]);
     await this.#recheck({ digest, size: size ?? 0 });

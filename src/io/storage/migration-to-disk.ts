@@ -1,6 +1,7 @@
 import { bytesText } from "../../core/base/index.ts";
 import { diskSpace, unlessAbsent } from "../files/index.ts";
 import { BucketError, DiskFullError } from "../ports/index.ts";
+import { isBlobObjectName, isPackName } from "./blob-location.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
 import type { BucketReads } from "./bucket-reads.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
@@ -9,6 +10,7 @@ import type { ColdIndex } from "./cold-index.ts";
 import { syncFile } from "./cold-recovery.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
 import { localPath } from "./large-directory.ts";
+import { listedSize } from "./pack-objects.ts";
 
 interface MigrationParts {
   readonly directory: string;
@@ -21,15 +23,17 @@ interface MigrationParts {
 }
 
 interface MigrationEvents {
-  onProgress(remainingFiles: number): void;
+  /** Attaches the object of a large file, if there is one. */
+  discover(name: string, size: number): Promise<void>;
   /** The disk has all that may be needed of a file, so its object may be deleted. */
   onRestored(name: string): void;
-  deleteRestored(): Promise<void>;
 }
 
-/** Moves the content of a bucket back to the disk, and releases the bucket when it is empty. */
+/** Moves the content of a bucket back to the disk. */
 export class MigrationToDisk {
   readonly #parts: MigrationParts;
+  /** Files that the current pass has not moved yet. */
+  remaining = 0;
 
   constructor(parts: MigrationParts) {
     this.#parts = parts;
@@ -50,29 +54,54 @@ export class MigrationToDisk {
 
   /** Makes one pass over the files in the bucket. Throws BucketError if one of them cannot be restored. */
   async run(files: ImmutableFiles, events: MigrationEvents): Promise<void> {
-    const { bucket, index, signal } = this.#parts;
+    const { bucket, cache, index, signal } = this.#parts;
+    await files.recheckLargeSuspects();
+    await this.#settleDetached(files, events);
     await this.checkRoom();
-    let remaining = index.totals.files;
-    events.onProgress(remaining);
+    this.remaining = index.totals.files;
     const lost = { count: 0, first: "" };
     for (const [name, size] of index.entries()) {
       if (size === undefined) continue;
       if (index.target !== "disk" || signal.aborted) return;
       if (!(await this.#restore(files, { name, size }, events)) && lost.count++ === 0)
         lost.first = name;
-      events.onProgress(--remaining);
+      this.remaining--;
     }
-    await events.deleteRestored();
-    if (lost.count === 0) return this.#leaveBucket();
+    if (lost.count === 0) return cache.measure();
     const others = lost.count === 1 ? "" : `, and so are ${lost.count - 1} more`;
     const reason = `${lost.first} is missing or damaged there${others}; the migration ends once its content is repaired or no longer retained; see: smalti fsck --repair`;
     throw new BucketError(bucket.where, reason);
   }
 
-  async #leaveBucket(): Promise<void> {
-    const { bucket, cache, index } = this.#parts;
-    await cache.measure();
-    if (index.isEmpty) await bucket.release();
+  /**
+   * Has the next pass move the large files that the index lacks, as after a backup was restored. Returns whether there
+   * are any. Throws BucketError.
+   */
+  async findUnknownFiles(files: ImmutableFiles): Promise<boolean> {
+    const { bucket, index } = this.#parts;
+    let hasFound = false;
+    for await (const { name, bytes } of bucket.list("large/")) {
+      const isKnown = index.sizeOf(name) !== undefined || index.isDetached(name);
+      if (isKnown || isPackName(name) || !isBlobObjectName(name)) continue;
+      if (!files.canAdopt) return true;
+      files.expect(name, bytes);
+      index.detach(name, { isDispensable: false });
+      hasFound = true;
+    }
+    return hasFound;
+  }
+
+  /** A detached object of a large file waits for an upload, or is the only copy after a backup was restored. */
+  async #settleDetached(files: ImmutableFiles, events: MigrationEvents): Promise<void> {
+    const { bucket, index } = this.#parts;
+    for (const [name] of index.entries()) {
+      if (!index.isDetached(name) || index.isDispensable(name) || isPackName(name)) continue;
+      const size = await files.localSize(name);
+      if (size > 0) files.expect(name, size);
+      if (!files.has(name)) continue;
+      if (await files.isIntactLocally(name, size)) events.onRestored(name);
+      else await events.discover(name, (await listedSize(bucket, name)) ?? size);
+    }
   }
 
   /**
@@ -100,11 +129,7 @@ export class MigrationToDisk {
     };
     const isIntact = (): Promise<boolean> => files.isIntactLocally(name, size);
     if (await move(isIntact)) return true;
-    await cache.restoreAll(name, size).catch(async (error: unknown) => {
-      if (!(error instanceof BucketError)) throw error;
-      // An outage ends the pass, but one unreadable object does not.
-      await bucket.verifyOwner();
-    });
+    await bucket.unlessUnreadable(() => cache.restoreAll(name, size));
     if (signal.aborted || (await move(isIntact))) return true;
     if (reads.isFailing(name) && !reads.isUnreadable(name)) return false;
     return move(async () => {

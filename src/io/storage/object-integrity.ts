@@ -1,8 +1,7 @@
 import { createHash } from "node:crypto";
 import { sha256 } from "../../core/crypto/index.ts";
-import type { PackedBlob } from "./blob-location.ts";
+import { isPackName, type PackedBlob } from "./blob-location.ts";
 import type { BucketReads } from "./bucket-reads.ts";
-import { isPackName } from "./pack-salvage.ts";
 import { packedRecords } from "./packed-records.ts";
 import { headBytes } from "./record-reader.ts";
 

@@ -1,5 +1,6 @@
 import { messageOf } from "../../core/base/index.ts";
 import type { BucketVersions, StateStore } from "../ports/index.ts";
+import type { ColdIndex } from "./cold-index.ts";
 
 /** Key space of the objects whose old versions are still in the bucket. */
 const space = { start: "bucket-versions/", end: "bucket-versions0" };
@@ -8,25 +9,27 @@ const unknownText =
   "the bucket has old versions below packs/ that this host did not record, and they may hold content that was taken down; delete them, for example with a lifecycle rule for noncurrent versions";
 
 /**
- * Erases the versions that a bucket keeps of the objects that this host deleted or replaced. It does so after every
+ * Erases the versions that a bucket keeps of the objects that this host deleted. It does so after every
  * deletion, since a pack that was compacted today may hold what is taken down next year. It never touches the versions
  * of other objects: an operator may need them to undo a mistake.
  */
 export class OldVersions {
   readonly #state: StateStore;
   readonly #versions: BucketVersions | undefined;
+  readonly #index: ColdIndex;
   /** The next sweep begins after this key, so that one locked object blocks no other. */
   #cursor = space.start;
   #isChecked = false;
   /** Why versions remain. */
   problem: string | undefined;
 
-  constructor(state: StateStore, versions: BucketVersions | undefined) {
+  constructor(state: StateStore, versions: BucketVersions | undefined, index: ColdIndex) {
+    this.#index = index;
     this.#state = state;
     this.#versions = versions;
   }
 
-  /** Records that an object was deleted or replaced. Throws BucketError. */
+  /** Records that an object was deleted. Throws BucketError. */
   async add(name: string): Promise<void> {
     if ((await this.#versions?.areKept()) === true)
       this.#state.write([[`${space.start}${name}`, new Uint8Array(0)]]);
@@ -59,8 +62,11 @@ export class OldVersions {
     // An unreachable bucket is reported elsewhere.
     const areKept = await versions?.areKept().catch(() => undefined);
     if (versions === undefined || areKept === undefined) return false;
-    this.#isChecked = !areKept || !(await versions.hasOld("packs/"));
-    return !this.#isChecked;
+    // A repeated upload leaves a version with the same content, which goes with the object.
+    for await (const { name, bytes } of areKept ? versions.listOld("packs/") : [])
+      if (this.#index.sizeOf(name) !== bytes && !this.#index.isDetached(name)) return true;
+    this.#isChecked = true;
+    return false;
   }
 
   #nextKeys(): readonly string[] {

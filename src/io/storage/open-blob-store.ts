@@ -17,7 +17,6 @@ import { LargeJournal } from "./large-journal.ts";
 import { preparePacks } from "./pack-directory.ts";
 import { scanPack } from "./packed-records.ts";
 import { openRecordLog } from "./record-log.ts";
-import { UnreadPacks } from "./unread-packs.ts";
 
 /**
  * Opens a blob store. Small blobs are packed into the segments of a record log. Each large blob has a file of its own
@@ -68,10 +67,7 @@ export async function openBlobStore(
     durable: durable.segment < firstOpen ? { segment: firstOpen, offset: 0 } : durable,
     scanRecords:
       isLost && claimedBucket
-        ? scanningBucket(
-            { bucket: claimedBucket, index: new ColdIndex(index) },
-            new UnreadPacks(index),
-          )
+        ? scanningBucket({ bucket: claimedBucket, index: new ColdIndex(index) })
         : scanPack,
     // The reserve must suffice to compact a pack.
     segmentBytes:

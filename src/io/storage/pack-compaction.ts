@@ -182,7 +182,8 @@ export class PackCompaction {
     if (!isBeforeMark || [...live, ...left.keys()].some(isLeft)) return 0;
     // A blob that was restored meanwhile may have been missed in both states.
     if (this.#index.restorations !== restorations) return 0;
-    this.#store.cold?.scheduleDeletion(packName(segment), { isErasing });
+    if (isErasing) this.#store.cold?.prioritiseDeletions();
+    this.#store.cold?.scheduleDeletion(packName(segment));
     await this.#store.cold?.cache.idle(packName(segment));
     await this.#packs.empty(segment);
     return bytes - liveBytes;

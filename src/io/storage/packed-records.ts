@@ -14,7 +14,7 @@ const windowBytes = 1 << 20;
 export async function* packedRecords(
   read: (into: Buffer, offset: number) => Promise<void>,
   { start, end }: Readonly<Record<"start" | "end", number>>,
-): AsyncGenerator<{ readonly offset: number; readonly bytes: Buffer }> {
+): AsyncGenerator<{ readonly offset: number; readonly bytes: Buffer }, undefined> {
   let window = Buffer.alloc(0);
   let windowOffset = start;
   for (let offset = start; offset < end; ) {

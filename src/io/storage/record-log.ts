@@ -113,7 +113,8 @@ export class FileRecordLog implements RecordLog {
   #buffered = 0;
   /** The next segment, created and not used yet. */
   #next: LogSegment | undefined;
-  #isSealRequested = false;
+  /** The offset from which a requested seal closes the last segment. */
+  #sealFrom = Number.POSITIVE_INFINITY;
   #syncing: Promise<void> = Promise.resolve();
   #failure: StorageError | undefined;
 
@@ -258,12 +259,12 @@ export class FileRecordLog implements RecordLog {
   }
 
   get #isFull(): boolean {
-    return this.#offset >= this.segmentBytes || (this.#isSealRequested && this.#offset > 0);
+    return this.#offset >= Math.min(this.segmentBytes, this.#sealFrom);
   }
 
   /** Closes the last segment and continues in a new one, so that {@link empty} can free it later. */
-  seal(): Promise<void> {
-    this.#isSealRequested = true;
+  seal({ evenIfEmpty = false }: { readonly evenIfEmpty?: boolean } = {}): Promise<void> {
+    this.#sealFrom = Math.min(this.#sealFrom, evenIfEmpty ? 0 : 1);
     return this.sync();
   }
 
@@ -360,7 +361,7 @@ export class FileRecordLog implements RecordLog {
     if (this.#buffered > 0 || this.#next.number !== this.#segments.length) return;
     this.#segments.push(this.#next);
     this.#next = undefined;
-    this.#isSealRequested = false;
+    this.#sealFrom = Number.POSITIVE_INFINITY;
     this.#offset = 0;
     this.#bufferedFrom = 0;
   }

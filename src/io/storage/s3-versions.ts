@@ -74,13 +74,16 @@ export class S3Versions implements BucketVersions {
     throw new BucketError(this.#address, `it still lists deleted versions of ${name}`);
   }
 
-  async hasOld(start: string): Promise<boolean> {
+  async *listOld(start: string): ReturnType<BucketVersions["listOld"]> {
     let markers = {};
     for (let pages = 0; pages < pagesMax; pages++) {
       const query = { ...markers, prefix: `${this.#prefix}${start}` };
       const text = await this.#client.retry(() => this.#list(query));
-      if ([...elementsOf(text, "Version")].some(isOld)) return true;
-      if (textOf(text, "IsTruncated") !== "true") return false;
+      for (const entry of [...elementsOf(text, "Version")].filter(isOld)) {
+        const name = textOf(entry, "Key")?.slice(this.#prefix.length) ?? "";
+        yield { name, bytes: Number(textOf(entry, "Size")) };
+      }
+      if (textOf(text, "IsTruncated") !== "true") return;
       markers = {
         "key-marker": textOf(text, "NextKeyMarker"),
         "version-id-marker": textOf(text, "NextVersionIdMarker"),

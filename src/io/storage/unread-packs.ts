@@ -1,34 +1,222 @@
-import { bigEndian, readBigEndian } from "../../core/base/index.ts";
-import type { StateStore } from "../ports/index.ts";
+import { BoundedMap, messageOf } from "../../core/base/index.ts";
+import { BucketError } from "../ports/index.ts";
+import { isBlobObjectName, isPackName, packNumber } from "./blob-location.ts";
+import type { ClaimedBucket } from "./claimed-bucket.ts";
+import type { ColdIndex } from "./cold-index.ts";
+import type { ImmutableFiles } from "./immutable-files.ts";
+import { fingerprintOfObject, identifyPack, listedSize, objectReader } from "./pack-objects.ts";
+import { packedRecords } from "./packed-records.ts";
+import { headBytes } from "./record-reader.ts";
 
-const space = { start: "bucket-unread/", end: "bucket-unread0" };
+/** Time between two listings, and the least time between two searches for a missing blob; milliseconds. */
+const listEveryMs = 3_600_000;
+const searchPauseMs = { routine: 60_000, forced: 1000 };
+/** Backoff between the attempts to list the packs, or to read one; milliseconds. */
+const retry = { firstMs: 500, listingMaxMs: 60_000, readingMaxMs: 600_000 };
+/** A forced search repeats a read at the earliest after this multiple of its duration. */
+const forcedPauseFactor = 10;
+/** A pack counts as damaged after this many reads in a row with a gap. */
+const gapsMax = 3;
+const trackedMax = 4096;
+
+/** The attempts to read one pack. Times are those of the monotonic clock. */
+interface Attempts {
+  readonly count: number;
+  readonly gaps: number;
+  readonly routineFromMs: number;
+  readonly forcedFromMs: number;
+  readonly error: string | undefined;
+}
+
+interface UnreadDeps {
+  readonly bucket: ClaimedBucket;
+  readonly index: ColdIndex;
+  readonly files: ImmutableFiles;
+  readonly signal: AbortSignal;
+  /** Called when a pack is no longer unread. */
+  readonly onRead: () => void;
+}
 
 /**
- * The packs in the bucket that a rebuild could not read without a gap. The index may lack blobs of these, and the
- * bucket may return them intact later. So none is deleted before it has been read whole.
+ * Finds the packs in the bucket that the index does not describe, and stores their blobs again. They exist after a backup
+ * was restored, a response was lost, or a rebuild could not read them. Until then, none is deleted or overwritten.
  */
 export class UnreadPacks {
-  readonly #state: StateStore;
+  readonly #deps: UnreadDeps;
+  readonly #attempts = new BoundedMap<string, Attempts>(trackedMax, "oldest");
+  /** When a search last compared each pack with its fingerprint. */
+  readonly #identifiedMs = new BoundedMap<string, number>(trackedMax, "oldest");
+  readonly #listing = { lastMs: Number.NEGATIVE_INFINITY, dueMs: 0, failures: 0 };
+  #listingError: string | undefined;
+  /** Attached packs that the last listing lacked. Bound: the packs. */
+  #vanished: ReadonlySet<string> = new Set();
+  #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(state: StateStore) {
-    this.#state = state;
+  constructor(deps: UnreadDeps) {
+    this.#deps = deps;
   }
 
-  has(name: string): boolean {
-    return this.#state.get(`${space.start}${name}`) !== undefined;
+  /** Whether no blob may be missing from the index, apart from those in attached packs that cannot be read. */
+  get isSettled(): boolean {
+    const { index } = this.#deps;
+    const isSettled = (name: string): boolean =>
+      index.sizeOf(name) !== undefined && this.#attempts.has(name);
+    return this.#listingError === undefined && index.unread.every(isSettled);
   }
 
-  /** `undefined` removes the entry. */
-  set(name: string, bytes: number | undefined): void {
-    this.#state.write([
-      [`${space.start}${name}`, bytes === undefined ? undefined : bigEndian(bytes, 6)],
-    ]);
+  /** Damage to an attached pack is not reported here: its blobs become suspects. */
+  get problem(): string | undefined {
+    const { index } = this.#deps;
+    for (const name of index.unread) {
+      const { gaps = 0, error } = this.#attempts.get(name) ?? {};
+      if (error !== undefined) return `${name} may have files that this host lacks: ${error}`;
+      if (gaps >= gapsMax && index.sizeOf(name) === undefined)
+        return `${name} is damaged in the bucket, and may have files that this host lacks; if that lasts, delete the object`;
+    }
+    return this.#listingError;
   }
 
-  all(): readonly { readonly name: string; readonly bytes: number }[] {
-    return [...this.#state.range(space)].map(([key, value]) => ({
-      name: key.slice(space.start.length),
-      bytes: readBigEndian(value),
-    }));
+  /** The time until {@link step} has work again, milliseconds. */
+  get idleMs(): number {
+    const dueMs = this.#deps.index.unread.reduce(
+      (earliest, name) => Math.min(earliest, this.#attempts.get(name)?.routineFromMs ?? 0),
+      this.#listing.dueMs,
+    );
+    return Math.max(0, dueMs - performance.now());
+  }
+
+  /** Makes the next {@link step} list the packs. */
+  requestListing(): void {
+    this.#listing.dueMs = 0;
+  }
+
+  /** Lists the packs if that is due, and reads one. So uploads and evictions free the disk in between. */
+  async step(): Promise<void> {
+    if (performance.now() >= this.#listing.dueMs) await this.list().catch(() => undefined);
+    const name = this.#deps.index.unread.find((one) => this.#isDue(one, "routineFromMs"));
+    if (name !== undefined) await this.#read(name, "routineFromMs");
+  }
+
+  /** Looks for a small blob that the host misses. `pack` is its location, if it has one. Throws BucketError. */
+  async search(pack: string | undefined, isForced: boolean): Promise<void> {
+    const { bucket, index } = this.#deps;
+    const sinceMs = performance.now() - searchPauseMs[isForced ? "forced" : "routine"];
+    if (this.#listing.lastMs < sinceMs) await this.list();
+    if (pack !== undefined && (this.#identifiedMs.get(pack) ?? sinceMs) <= sinceMs) {
+      this.#identifiedMs.set(pack, performance.now());
+      const found = await identifyPack(bucket, pack, index.fingerprint(pack));
+      if (found === "unknown") index.setUnread(pack, true);
+    }
+    if (isForced) for (const name of index.unread) await this.#read(name, "forcedFromMs");
+  }
+
+  /** Marks the packs as unread that the index lacks, or has with another size. Throws BucketError. */
+  async list(): Promise<void> {
+    const listing = this.#listing;
+    listing.lastMs = performance.now();
+    listing.dueMs = listing.lastMs + listEveryMs;
+    try {
+      await this.#compareWithListing();
+      [listing.failures, this.#listingError] = [0, undefined];
+    } catch (error) {
+      const pauseMs = Math.min(retry.listingMaxMs, retry.firstMs * 2 ** listing.failures++);
+      listing.dueMs = performance.now() + pauseMs;
+      this.#listingError = messageOf(error);
+      throw error;
+    }
+  }
+
+  async #compareWithListing(): Promise<void> {
+    const { bucket, index } = this.#deps;
+    const vanished = new Set<string>();
+    for (const [name, size] of index.entries("packs/")) if (size !== undefined) vanished.add(name);
+    for await (const { name, bytes } of bucket.list("packs/")) {
+      if (!isPackName(name) || !isBlobObjectName(name)) continue;
+      // A detached pack is identified before its deletion.
+      if (index.sizeOf(name) === bytes || index.isDetached(name)) vanished.delete(name);
+      else index.setUnread(name, true);
+    }
+    this.#vanished = vanished;
+  }
+
+  #isDue(name: string, kind: "routineFromMs" | "forcedFromMs"): boolean {
+    const { files, index, signal } = this.#deps;
+    const isPaused = performance.now() < (this.#attempts.get(name)?.[kind] ?? 0);
+    return index.isUnread(name) && !isPaused && files.canAdopt && !signal.aborted;
+  }
+
+  /** One read runs at a time. A failure is recorded, and not thrown. */
+  async #read(name: string, kind: "routineFromMs" | "forcedFromMs"): Promise<void> {
+    this.#queue = this.#queue.then(() =>
+      this.#isDue(name, kind) ? this.#attempt(name) : undefined,
+    );
+    await this.#queue;
+  }
+
+  async #attempt(name: string): Promise<void> {
+    const startedMs = performance.now();
+    let { count = 0, gaps = 0 } = this.#attempts.get(name) ?? {};
+    let error: string | undefined;
+    try {
+      gaps = (await this.#takeOver(name, { isLastTry: gaps + 1 >= gapsMax })) ? 0 : gaps + 1;
+    } catch (cause) {
+      error = messageOf(cause);
+    }
+    const nowMs = performance.now();
+    const routineFromMs = nowMs + Math.min(retry.readingMaxMs, retry.firstMs * 2 ** count++);
+    const forcedFromMs = nowMs + forcedPauseFactor * (nowMs - startedMs);
+    this.#attempts.set(name, { count, gaps, routineFromMs, forcedFromMs, error });
+  }
+
+  /** Stores the blobs of a pack, and releases it for deletion. Returns false if it stays unread, because of a gap. */
+  async #takeOver(name: string, { isLastTry }: { readonly isLastTry: boolean }): Promise<boolean> {
+    const { bucket, index, files } = this.#deps;
+    const bytes = await listedSize(bucket, name);
+    if (bytes === undefined) {
+      if ((await bucket.get(name, 0, 1)) !== undefined)
+        throw new BucketError(bucket.where, `${name} exists, but the listing omits it`);
+      return this.#finish(name);
+    }
+    // The copies must not wait for the deletion of a pack that waits for them.
+    await files.seal({ firstOpen: packNumber(index.unread.at(-1) ?? name) + 1 });
+    const wasAttached = index.sizeOf(name) !== undefined;
+    const isWhole = await bucket.unlessUnreadable(() => this.#adopt(name, bytes));
+    if (!isWhole && !(isLastTry && (await this.#isOwnAndUnneeded(name, bytes)))) return false;
+    const fingerprint = isWhole ? await fingerprintOfObject(bucket, name, bytes) : { bytes };
+    // An upload that began before the pack was marked has ended meanwhile.
+    if (!wasAttached && index.sizeOf(name) !== undefined) return this.#finish(name);
+    index.detach(name, { isDispensable: true });
+    index.setFingerprint(name, fingerprint);
+    return this.#finish(name);
+  }
+
+  #finish(name: string): true {
+    this.#deps.index.setUnread(name, false);
+    this.#deps.onRead();
+    return true;
+  }
+
+  /** Returns whether the blobs account for all bytes of the pack. */
+  async #adopt(name: string, end: number): Promise<boolean> {
+    const { bucket, files, index } = this.#deps;
+    let explained = 0;
+    async function* blobs(): AsyncGenerator<Uint8Array> {
+      for await (const { bytes } of packedRecords(objectReader(bucket, name), { start: 0, end })) {
+        explained += headBytes + bytes.length;
+        yield bytes;
+      }
+    }
+    await files.adopt(
+      blobs(),
+      (pack) => this.#vanished.has(pack) || (index.isUnread(pack) && !!index.sizeOf(pack)),
+    );
+    return explained === end;
+  }
+
+  /** Whether a damaged object is the host's own upload, of which it needs nothing. */
+  async #isOwnAndUnneeded(name: string, bytes: number): Promise<boolean> {
+    const { index, files } = this.#deps;
+    if (!index.isDetached(name) || bytes > (index.fingerprint(name)?.bytes ?? -1)) return false;
+    return index.isDispensable(name) || files.isIntactLocally(name, await files.localSize(name));
   }
 }

@@ -19,7 +19,7 @@ import { buffer } from "node:stream/consumers";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import type { Bucket, StateStore } from "../../../src/io/ports/index.ts";
+import { type Bucket, BucketError, type StateStore } from "../../../src/io/ports/index.ts";
 import {
   type BlobStoreOptions,
   type FileBlobStore,
@@ -64,6 +64,7 @@ describe("mishaps with a bucket lose nothing", () => {
     const index = await openStateStore(join(work, all.owner, "state"));
     try {
       const store = await openBlobStore(join(work, all.owner, "blobs"), index, all);
+      store.erasure.refuse(() => false);
       return await act(store, index).finally(() => store.close());
     } finally {
       await index.close();
@@ -387,6 +388,92 @@ describe("mishaps with a bucket lose nothing", () => {
     });
   });
 
+  test("a pack is not deleted unread if two backups differ about it", async () => {
+    const at = (name: string): string => join(work, name);
+    await during((store) => putSmall(store));
+    await cp(at("a"), at("first"), { recursive: true });
+    const [, ...second] = await during(async (store) => {
+      const all = await fill(store);
+      return settled(store).then(() => all);
+    });
+    await rename(at("a"), at("second"));
+    await rename(at("first"), at("a"));
+    // As a host of release 0.4.0 did, it gives its packs the same names, and they have the same sizes.
+    for (const name of bucket.content) bucket.files.delete(name);
+    const [, ...first] = await during(async (store) => {
+      const all = await fill(store);
+      return settled(store).then(() => all);
+    });
+    await rm(at("a"), { recursive: true });
+    await rename(at("second"), at("a"));
+    await during(async (store) => {
+      await store.remove(second);
+      await store.compact();
+      await settled(store);
+      await areReadable(store, first.slice(0, 4));
+    });
+  });
+
+  test("no pack is ever overwritten by another", async (t) => {
+    await moved();
+    await undone(fill);
+    const put = bucket.put.bind(bucket);
+    const overwritten: string[] = [];
+    t.mock.method(bucket, "put", (...args: Parameters<typeof put>) => {
+      if (bucket.files.has(args[0])) overwritten.push(args[0]);
+      return put(...args);
+    });
+    await during(async (store) => {
+      await fill(store);
+      await settled(store);
+      assert.equal(store.cold?.report().waiting, 0);
+    });
+    assert.deepEqual(overwritten, []);
+  });
+
+  test("an erasure reaches an object that a copy from a peer was to replace", async (t) => {
+    const [large] = await moved();
+    const bytes = Buffer.from(bucket.files.get(`large/${large}`) ?? assert.fail());
+    await during(async (store) => {
+      const outage = t.mock.method(bucket, "put", () => Promise.reject(new Error("HTTP 503")));
+      store.suspects.add({ digest: large, size: bytes.length });
+      await store.putLarge({ digest: large, size: bytes.length, offset: 0 }, inPieces(bytes));
+      await troubleOf(store);
+      await store.remove([large]);
+      outage.mock.restore();
+      await settled(store);
+    });
+    assert.ok(!isInBucket(bytes));
+  });
+
+  test("one unreadable pack does not keep a host from rebuilding its index", async (t) => {
+    const all = await moved();
+    await loseIndex();
+    const get = bucket.get.bind(bucket);
+    const archived = t.mock.method(bucket, "get", (...args: Parameters<typeof get>) =>
+      args[0] === "packs/00000000.log"
+        ? Promise.reject(new BucketError("memory", "HTTP 403 InvalidObjectState"))
+        : get(...args),
+    );
+    await during(async (store) => {
+      await areReadable(store, all.slice(3));
+      (store.cold ?? assert.fail()).target = "disk";
+      await troubleOf(store);
+      assert.equal(store.cold?.report().isSettled, false);
+      archived.mock.restore();
+      await settled(store);
+    });
+    await during((store) => areReadable(store, all), { bucket: undefined });
+  });
+
+  test("a host that has left one bucket uses the next", async () => {
+    await moved();
+    await during(moveBack);
+    await during(async () => undefined, { bucket: undefined });
+    await during(settled);
+    assert.equal(bucket.content.length, 3);
+  });
+
   test("an index from the time of an unconfirmed upload deletes no evicted file", async (t) => {
     const [state, copy] = [join(work, "a", "state"), join(work, "copy")];
     const bytes = randomBytes(300_000);
@@ -454,7 +541,6 @@ describe("mishaps with a bucket lose nothing", () => {
     });
     await truncate(join(work, "a", "blobs", "packs", "00000000.log"), 100);
     await during(async (store) => {
-      await store.cold?.salvage();
       await settled(store);
       await areReadable(store, all);
     });

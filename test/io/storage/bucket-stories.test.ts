@@ -1,8 +1,9 @@
 // Tier: ci
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { cp, mkdtemp, readdir, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { describe, test } from "node:test";
 import { type Digest, Prng } from "../../../src/core/base/index.ts";
 import { BucketError, type StateStore } from "../../../src/io/ports/index.ts";
@@ -23,8 +24,12 @@ class MoodyBucket extends PlainBucket {
   readonly #random: Prng;
   readonly versions = {
     areKept: async () => true,
-    hasOld: async (start: string) =>
-      [...this.oldVersions.keys()].some((name) => name.startsWith(start)),
+    listOld: (start: string) =>
+      Readable.from(
+        [...this.oldVersions].flatMap(([name, versions]) =>
+          name.startsWith(start) ? versions.map(({ length: bytes }) => ({ name, bytes })) : [],
+        ),
+      ),
     removeOld: async (name: string) => {
       this.#mayFail();
       this.oldVersions.delete(name);
@@ -71,7 +76,7 @@ class MoodyBucket extends PlainBucket {
 
   override async *list(): AsyncGenerator<{ name: string; bytes: number }> {
     for await (const entry of super.list())
-      if (!entry.name.startsWith("large/") || !this.#happens(0.3)) yield entry;
+      if (entry.name === "owner" || !this.#happens(0.2)) yield entry;
   }
 
   override close(): void {
@@ -82,16 +87,19 @@ class MoodyBucket extends PlainBucket {
 /** A sole writer's store, and what it must and must not have. */
 class Story {
   readonly #random: Prng;
+  readonly #work: string;
   readonly #directory: string;
   readonly #bucket: MoodyBucket;
   readonly #kept = new Map<Digest, Uint8Array>();
   readonly #erased = new Map<Digest, Uint8Array>();
+  #backups = 0;
   readonly told: string[] = [];
   #open: { readonly store: FileBlobStore; readonly state: StateStore } | undefined;
 
   constructor(seed: number, directory: string) {
     this.#random = new Prng(seed);
-    this.#directory = directory;
+    this.#work = directory;
+    this.#directory = join(directory, "data");
     this.#bucket = new MoodyBucket(new Prng(seed + 1));
   }
 
@@ -99,13 +107,13 @@ class Story {
     return this.#open?.store ?? assert.fail("the store is closed");
   }
 
-  async start(): Promise<void> {
+  async start(attempts = 100): Promise<void> {
     const options = { bucket: this.#bucket, owner: "me", segmentBytes: 16_384, cacheBytes: 0 };
     const state = await openStateStore(join(this.#directory, "state"));
     const store = await openBlobStore(join(this.#directory, "blobs"), state, options).catch(
-      ignoreBucket,
+      (error: unknown) => (attempts > 0 ? ignoreBucket(error) : Promise.reject(error)),
     );
-    if (store === undefined) return state.close().then(() => this.start());
+    if (store === undefined) return state.close().then(() => this.start(attempts - 1));
     store.erasure.refuse((digest) => this.#erased.has(digest));
     this.#open = { store, state };
     // As a host does for the content that its trees name.
@@ -142,13 +150,39 @@ class Story {
     await this.start();
   }
 
+  async #backUp(): Promise<void> {
+    await this.stop();
+    await cp(this.#directory, join(this.#work, `${this.#backups++}`), { recursive: true });
+    await this.start();
+  }
+
+  /** What only the replaced disk had is lost. All that the bucket or the new disk has must survive. */
+  async #restore(part: "state" | "."): Promise<void> {
+    if (this.#backups === 0) return this.#backUp();
+    const backup = join(this.#work, `${this.#random.below(this.#backups)}`);
+    await this.stop();
+    await rm(join(this.#directory, part), { recursive: true });
+    await cp(join(backup, part), join(this.#directory, part), { recursive: true });
+    const copies = [...this.#bucket.files.values()].map((bytes) => Buffer.from(bytes));
+    const blobs = join(this.#directory, "blobs");
+    for (const entry of await readdir(blobs, { recursive: true, withFileTypes: true }))
+      if (entry.isFile()) copies.push(await readFile(join(entry.parentPath, entry.name)));
+    for (const [digest, bytes] of this.#kept)
+      if (!copies.some((copy) => copy.includes(Buffer.from(bytes)))) this.#kept.delete(digest);
+    // The host has left the bucket since, and its error gives this advice.
+    for (const path of this.#bucket.files.has("owner") ? [] : ["blobs/owner", "state"])
+      await rm(join(this.#directory, path), { recursive: true, force: true });
+    await this.start();
+  }
+
   /** Waits for one pass, however it ends. */
   #pass(): Promise<void> {
     const hasEnded = (): boolean => {
       const { isSettled, trouble } = this.#store.cold?.report() ?? assert.fail();
       return isSettled || trouble !== undefined;
     };
-    return until(hasEnded, 60_000, "a pass has ended");
+    // While a pack waits for its next attempt, the store is neither settled nor in trouble.
+    return until(hasEnded, 3000, "a pass has ended").catch(() => undefined);
   }
 
   async step(): Promise<void> {
@@ -172,12 +206,15 @@ class Story {
       },
       restart: () => this.#restart(false),
       rebuild: () => this.#restart(true),
+      backup: () => this.#backUp(),
+      restore: () => this.#restore("."),
+      "older index": () => this.#restore("state"),
       migrate: () => {
         cold.target = cold.target === "s3" ? "disk" : "s3";
         return this.#pass();
       },
     };
-    const names = [...Object.keys(steps), "small", "small", "large", "pass"];
+    const names = [...Object.keys(steps), "small", "small", "small", "large", "pass", "pass"];
     const name = names[this.#random.below(names.length)] ?? "";
     this.told.push(name);
     await steps[name]?.();
@@ -197,7 +234,8 @@ class Story {
     await until(isWhole, 20_000, "every blob is stored");
     for (const digest of this.#kept.keys())
       assert.equal(digestOf(await this.#store.read(digest)), digest);
-    await until(() => this.#erase(), 20_000, "the erasures are complete");
+    const isErased = (): Promise<boolean> => this.#collectLost().then(() => this.#erase());
+    await until(isErased, 20_000, "the erasures are complete");
     const isClean = (): boolean => {
       const { files, oldVersions } = this.#bucket;
       const isReported = /old versions/.test(this.#store.cold?.report().trouble ?? "");
@@ -208,6 +246,24 @@ class Story {
       return !objects.some((object) => erased.some((bytes) => Buffer.from(object).includes(bytes)));
     };
     await until(isClean, 20_000, "the bucket has nothing that was erased");
+    await this.#leaveBucket();
+  }
+
+  /** A collection removes the suspects that no tree needs. */
+  async #collectLost(): Promise<void> {
+    for await (const { digest } of this.#store.suspects.all())
+      if (!this.#kept.has(digest)) await this.#store.remove([digest]);
+  }
+
+  async #leaveBucket(): Promise<void> {
+    const cold = this.#store.cold ?? assert.fail();
+    cold.target = "disk";
+    const hasLeft = (): Promise<boolean> => this.#collectLost().then(() => cold.report().isSettled);
+    await until(hasLeft, 60_000, "the content is on the disk");
+    assert.equal(this.#bucket.content.join(), "", `${this.#bucket.content} stayed in the bucket`);
+    this.#bucket.files.clear();
+    for (const digest of this.#kept.keys())
+      assert.equal(digestOf(await this.#store.read(digest)), digest);
   }
 }
 

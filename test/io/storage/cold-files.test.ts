@@ -6,6 +6,7 @@ import { statSync } from "node:fs";
 import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -317,7 +318,7 @@ test("versions that cannot be erased are reported, and block no deletion", async
   const bucket = Object.assign(new PlainBucket(), {
     versions: {
       areKept: async () => true,
-      hasOld: async () => false,
+      listOld: () => Readable.from([]),
       removeOld: async (name: string) => {
         if (!isAllowed) throw new BucketError("memory", "HTTP 403 AccessDenied");
         erased.push(name);

@@ -108,11 +108,15 @@ async function checkStopped(
     const archive = new Archive(state);
     const [newest] = archive.heights(2 ** 47);
     const choices = await OperatorChoices.load(home, config);
+    const takedowns = new WithheldContent(archive, choices, () => newest?.height ?? 0);
+    blobs.erasure.refuse(
+      (digest) => takedowns.isWithheldEverywhere(digest) && blobs.state(digest) !== "suspect",
+    );
     const report = await checkData({
       state,
       blobs,
       holding,
-      takedowns: new WithheldContent(archive, choices, () => newest?.height ?? 0),
+      takedowns,
       fetch: sources && ((wanted) => repair(blobs, wanted, sources.servers)),
       snapshots: new SnapshotFiles(nodeFiles, home.dataDirectory),
       fetchPiece: sources && pieceFetcher(sources.servers),
