@@ -43,11 +43,13 @@ const convergeMs = 60_000;
 
 /**
  * Runs one seed: clients read and write despite Byzantine servers, crashes, lost messages and new epochs. The history
- * that they observe must be linearizable. Even seeds concentrate on the transfer to new writers.
+ * that they observe must be linearizable. Even seeds concentrate on the transfer to new writers, and every
+ * fifth on a refounding.
  */
 export async function runRegisters(seed: number): Promise<RegisterOutcome> {
   const run = new RegisterRun(seed);
-  await (seed % 2 === 0 ? run.runReplacements() : run.runFaultPhase());
+  if (seed % 5 === 0) await run.runRefounding();
+  else await (seed % 2 === 0 ? run.runReplacements() : run.runFaultPhase());
   await run.runHealedPhase();
   run.checkHistory();
   const { world, drawn, history, violation } = run;
@@ -137,6 +139,54 @@ class RegisterRun {
       await world.run(epochMs);
       if (this.#draw("a crash", 0.2)) this.#crash();
     }
+  }
+
+  /**
+   * The committee is lost, perhaps while it takes over from another. A liar may be among the survivors. The refounded
+   * committee must end up with every record that an honest survivor has.
+   */
+  async runRefounding(): Promise<void> {
+    const { world } = this;
+    const random = this.#random;
+    const unused = (): RegisterHost[] => world.hosts.filter(({ joined }) => joined === undefined);
+    await world.boot();
+    for (let i = 0; i < 3; i++) await this.#writeOnce(`once/${i}`);
+    if (this.#draw("a refounding during a replacement", 0.7)) {
+      const current = world.membersOf(world.newest);
+      const count = 1 + random.below(4);
+      const members = [...current.slice(count), ...unused().slice(0, count)];
+      this.#holdLinks(members, current);
+      world.begin(members, 1);
+      await world.run(random.below(1500));
+    }
+    const hosts = random.shuffled(world.hosts.filter(({ joined }) => joined !== undefined));
+    const lost = hosts.splice(0, 1 + random.below(hosts.length - 1));
+    for (const host of lost) {
+      if (random.chance(0.7)) host.crash();
+      else host.corrupt("denying");
+      host.joined = undefined;
+    }
+    const kept = hosts.filter((host) => world.membersOf(world.newest).includes(host));
+    const fresh = unused().filter((host) => !lost.includes(host));
+    const members = [...kept.slice(0, random.below(4)), ...fresh].slice(0, 4);
+    world.heldUntilMs.clear();
+    world.begin(members, 1 + random.below(2000), { isRefounded: true });
+    await this.#checkRefounded(hosts);
+  }
+
+  async #checkRefounded(survivors: readonly RegisterHost[]): Promise<void> {
+    const { world } = this;
+    const hasRecord = (host: RegisterHost, name: string): boolean =>
+      new RegisterStore(host.store).currentHeader(name) !== undefined;
+    const kept = this.#names.filter((name) => survivors.some((host) => hasRecord(host, name)));
+    await world.run(150_000);
+    for (const host of world.membersOf(world.newest))
+      for (const name of kept.filter((one) => !hasRecord(host, one)))
+        this.#fail("I13", `${host.name} lacks ${name} after the refounding, but a survivor had it`);
+    // What no survivor had is lost, and clients learn of a refounding from their operator.
+    this.history.length = 0;
+    this.#names.splice(0, Number.POSITIVE_INFINITY, "notice");
+    world.firstKnownEpoch = world.newest.epoch;
   }
 
   /** One writer misses the write. */

@@ -27,6 +27,8 @@ export class RegisterWorld implements RegisterWorldContext {
   /** Messages lost per thousand. */
   lossPerThousand = 0;
   delayMs = 5;
+  /** The epoch that a new client knows. */
+  firstKnownEpoch = 0;
   /** Called if an honest server throws. To its client, that is only a request without a response. */
   onThrown: (error: unknown) => void = (error) => {
     throw error;
@@ -113,7 +115,7 @@ export class RegisterWorld implements RegisterWorldContext {
   }
 
   /** Begins the next epoch with these members. Each host enters it at a random time within `withinMs`. */
-  begin(members: readonly RegisterHost[], withinMs: number): void {
+  begin(members: readonly RegisterHost[], withinMs: number, { isRefounded = false } = {}): void {
     const before = this.newest;
     const epoch = before.epoch + 1;
     const { configuration } = before;
@@ -138,6 +140,8 @@ export class RegisterWorld implements RegisterWorldContext {
       tsMs: Math.floor(startMs + this.nowMs),
     });
     if (!next.ok) throw new Error(next.error.detail);
+    if (isRefounded)
+      Object.assign(next.value.parent?.at ?? {}, { refounded: { timeMs: 1, signers: [] } });
     this.#networks.push(next.value);
     this.note(`epoch ${epoch}: ${members.map(({ name }) => name).join(" ")}`);
     for (const host of members) host.joined ??= epoch;
@@ -162,7 +166,7 @@ export class RegisterWorld implements RegisterWorldContext {
   }
 
   clientTransport({ isPinned = false, name = "client" } = {}): RegisterTransport {
-    let knownEpoch = 0;
+    let knownEpoch = this.firstKnownEpoch;
     const onEpoch = (epoch: number): void => {
       if (!isPinned) knownEpoch = Math.max(knownEpoch, epoch);
     };

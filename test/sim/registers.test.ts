@@ -136,19 +136,38 @@ describe("simulated registers", () => {
     assert.ok(kept);
     const newcomers = world.hosts.slice(4, 7);
     for (const host of [kept, ...lost]) host.crash();
-    world.begin([kept, ...newcomers], 1);
-    Object.assign(world.newest.parent?.at ?? {}, { refounded: { timeMs: 1, signers: [] } });
-    world.clientTransport = () =>
-      world.createTransport(
-        "client",
-        () => 1,
-        () => undefined,
-      );
+    world.begin([kept, ...newcomers], 1, { isRefounded: true });
+    world.firstKnownEpoch = 1;
     await world.run(40_000);
     await write("new");
     void kept.boot(1);
     await world.run(5000);
     for (let i = 0; i < 8; i++) assert.equal(await textOf(world, world.client()), "new");
+  });
+
+  test("a far timestamp that the lost committee certified hides no write", async () => {
+    const world = new RegisterWorld(1);
+    await world.boot();
+    const signer = world.signer("p");
+    const write = (text: string) =>
+      within(world, world.client().write("stable", Buffer.from(text), signer));
+    await write("old");
+    const members = world.membersOf(world.newest);
+    const at = { n: 2 ** 40, client: signer.publicKey };
+    const { group } = world.newest;
+    const forged = signProposal({ group, name: "stable", at, value: Buffer.from("far") }, signer);
+    for (const { store } of members) {
+      const registers = new RegisterStore(store);
+      registers.putRecord({ ...forged, consents: { epoch: 0, votes: [] } });
+      registers.propose(forged);
+      store.write([...registers.writes]);
+    }
+    world.begin(members, 1, { isRefounded: true });
+    world.firstKnownEpoch = 1;
+    await world.run(1000);
+    assert.equal(await textOf(world, world.client()), "old");
+    await write("new");
+    assert.equal(await textOf(world, world.client()), "new");
   });
 
   test("a write that a faulty server completes early does not appear twice", async () => {

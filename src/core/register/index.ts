@@ -58,6 +58,7 @@ export {
   type RegisterView,
   type RegisterWrites,
   registerKeys,
+  storedHeader,
   storedId,
   storedWire,
 } from "./register-store.ts";

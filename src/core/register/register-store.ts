@@ -195,6 +195,21 @@ export class RegisterStore {
     if (old !== undefined) this.#putPastRecord(name, old);
   }
 
+  /** Removes an entry whose timestamp is after `n`. The latest older record up to `n` replaces a current one. */
+  removeIfAfter(key: string, n: number): void {
+    const stored = this.#get(key);
+    if (stored === undefined || storedHeader(stored).at.n <= n) return;
+    this.#put(key, storedHeader(stored).at.client, undefined);
+    const name = nameFromKey(key);
+    if (name === undefined) return;
+    for (const [oldKey, old] of this.#view.range({ ...registerKeys.past(name), reverse: true })) {
+      const { at } = storedHeader(old);
+      if (at.n > n) continue;
+      this.#put(oldKey, at.client, undefined);
+      return this.#put(key, at.client, old);
+    }
+  }
+
   #putPastRecord(name: string, stored: Uint8Array): void {
     const { at } = storedHeader(stored);
     const key = registerKeys.old(name, at);

@@ -17,7 +17,7 @@ import {
   type RegisterRequest,
 } from "./messages.ts";
 import { isLater, isSignedFor, proposalShape, type Timestamp, zeroTimestamp } from "./proposal.ts";
-import { decodeRecord, isValidRecord } from "./record.ts";
+import { decodeRecord, isInRange, isValidRecord } from "./record.ts";
 import {
   nameFromKey,
   RegisterStore,
@@ -163,8 +163,9 @@ function admitRecord(
   const record = decoded.value;
   const { name, at } = record;
   const isUnderOwnKey = key === registerKeys.newest(name) || key === registerKeys.old(name, at);
-  if (!isUnderOwnKey || !(isVouched || isValidRecord({ network, verifier }, record)))
-    return undefined;
+  const isValid = (): boolean =>
+    isVouched ? isInRange(network, record) : isValidRecord({ network, verifier }, record);
+  if (!isUnderOwnKey || !isValid()) return undefined;
   const store = new RegisterStore(view);
   const isNew = isLater(at, store.currentHeader(name)?.at ?? zeroTimestamp);
   store.putRecord(record);

@@ -10,6 +10,7 @@ import type { RegisterTransport } from "../../../src/app/client/registers/index.
 import { ChangeWaiters } from "../../../src/app/host/register-server/change-waiters.ts";
 import { GroupCommit } from "../../../src/app/host/register-server/group-commit.ts";
 import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
+import { RegisterService } from "../../../src/app/host/register-service/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";
 import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
@@ -144,6 +145,11 @@ describe("the register service of a host", () => {
       assert.equal(replica.isReady, isReady, `${writers} writers`);
       await replica.stop();
     }
+  });
+
+  test("a writer that serves no registers does not tell the former writers to drop theirs", () => {
+    const service = new RegisterService(openStateStore, { retryWhileFull: (write) => write() });
+    assert.equal(service.isComplete, false);
   });
 
   test("a host hands over registers only if it is complete and has left the epoch", async () => {

@@ -30,6 +30,9 @@ const retryMs = 500;
 /** Certificates verified before the scan yields to the event loop. */
 const verificationsPerYield = 32;
 
+/** Key space of the positions of timed scans. */
+export const scanCursors = { start: "m/scan/", end: "m/scan0" } as const;
+
 type TransferQuery =
   | Omit<Extract<RegisterRequest, { kind: "inventory" }>, "epoch" | "nonce">
   | Omit<Extract<RegisterRequest, { kind: "fetch" }>, "epoch" | "nonce">;
@@ -41,8 +44,8 @@ export interface ScanContext {
   /** The epoch that requests name. Members respond for their own epoch only if they have every earlier write. */
   readonly epoch: number;
   /**
-   * Whether a committee was lost since the source epoch. The transfer then ends when no new record arrives. So a scan
-   * skips proposals, which a liar could send without end, and continues after a restart where it was.
+   * Whether the transfer ends when no new record arrives. A scan then skips proposals, which a liar could send without
+   * end, and continues after a restart where it was.
    */
   readonly isTimed: boolean;
   readonly view: RegisterView;
@@ -83,7 +86,7 @@ export class InventoryScan {
   }
 
   get #cursorKey(): string {
-    return `m/scan/${this.#context.committee.epoch}/${this.#member}`;
+    return `${scanCursors.start}${this.#context.committee.epoch}/${this.#member}`;
   }
 
   async run(): Promise<void> {

@@ -6,7 +6,7 @@ import {
   readBigEndian,
 } from "../../../core/base/index.ts";
 import { encode, fields, list, natural, read, type Shape } from "../../../core/codec/index.ts";
-import { lineageOf, type Network } from "../../../core/committee/index.ts";
+import { lineageOf, type Network, refoundingsOf } from "../../../core/committee/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
 /** Consecutive epochs in which this host is a writer. Later writers fetch the registers of that time from it. */
@@ -204,6 +204,11 @@ export class Periods {
     this.#save({ entered, isRemoving: !isDone, periods: [] });
     this.#saveCompleteBefore(0);
   }
+}
+
+/** Whether the group was refounded after an epoch. */
+export function isLostSince(network: Network, sourceEpoch: number): boolean {
+  return refoundingsOf(network).some(({ epoch }) => epoch > sourceEpoch);
 }
 
 /** The number of writers that can miss an acknowledged write. */

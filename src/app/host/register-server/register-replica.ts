@@ -22,8 +22,10 @@ import {
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { RegisterTransport } from "../../client/registers/index.ts";
 import { ChangeWaiters } from "./change-waiters.ts";
+import { removeForgedTimestamps } from "./forged-timestamps.ts";
 import { GroupCommit } from "./group-commit.ts";
-import { isRecovery, Periods } from "./periods.ts";
+import { scanCursors } from "./inventory-scan.ts";
+import { isLostSince, isRecovery, Periods } from "./periods.ts";
 import { RegisterTransfer, type RegisterTransferProgress } from "./register-transfer.ts";
 
 /** Index and key of a writer in its epoch. */
@@ -161,6 +163,7 @@ export class RegisterReplica {
     this.#activate = activate;
     this.#enteredMs = this.#nowMs();
     if (isDoubted || (this.#doubtedEpoch ?? 0) > network.epoch) this.#doubtedEpoch = network.epoch;
+    await removeForgedTimestamps(this.#store, network, this.#periods.entered);
     this.#periods.enter(network, isIntact);
     this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
     await this.#groupCommit.sync();
@@ -402,7 +405,9 @@ export class RegisterReplica {
     const isUnsafe = this.#mayLackWritesOf(sourceEpoch);
     // A requester relies on f+1 members of its own epoch, even if those have entered a later one.
     const isIncomplete = sourceEpoch === epoch && this.#periods.completeBefore < epoch;
-    if (!period.isReady || isUnsafe || isIncomplete)
+    // Nobody counts on the members of a lost committee to have everything, so a part is welcome.
+    const isLost = isLostSince(epochOf(network, epoch) ?? network, sourceEpoch);
+    if (!isLost && (!period.isReady || isUnsafe || isIncomplete))
       return fail("NOT_READY", "this host is still fetching registers itself");
     const { group } = network;
     return ok(respondToTransfer(this.#store, request, { group, author, signer: this.#node }));
@@ -429,7 +434,7 @@ export class RegisterReplica {
   /** Removes the registers first and the accounts of their clients last, so that no account is ever too low. */
   async #remove(): Promise<void> {
     await this.#store.flushed();
-    for (const range of [registerKeys, registerKeys.accounts])
+    for (const range of [scanCursors, registerKeys, registerKeys.accounts])
       for (;;) {
         const entries = [...this.#store.range({ ...range, limit: removalBatchSize })];
         if (entries.length === 0) break;

@@ -1,5 +1,5 @@
 import { setMaxListeners } from "node:events";
-import { CodedError, compareText } from "../../../core/base/index.ts";
+import { CodedError, compareText, limits } from "../../../core/base/index.ts";
 import { epochOf, lineageOf, type Network } from "../../../core/committee/index.ts";
 import {
   type RegisterView,
@@ -10,6 +10,7 @@ import { pause, type RegisterTransport } from "../../client/registers/index.ts";
 import type { GroupCommit } from "./group-commit.ts";
 import { InventoryScan } from "./inventory-scan.ts";
 import { Offers } from "./offers.ts";
+import { isLostSince } from "./periods.ts";
 
 /** Interval between two checks whether the transfer is complete, milliseconds. */
 const pollMs = 20;
@@ -20,6 +21,9 @@ const pollMs = 20;
 const idleTimeout = { maxMs: 30_000, msPerByte: 2 };
 /** How long a member counts as reachable after it has responded, milliseconds. */
 const reachableForMs = 5000;
+
+/** For members that may have a part of the registers, or be in other hands. */
+const neverEnough = Number.POSITIVE_INFINITY;
 
 /** Progress of a state transfer to a new register server. */
 export interface RegisterTransferProgress {
@@ -48,10 +52,10 @@ export class RegisterTransfer {
   readonly #transport: RegisterTransport;
   readonly #nowMs: () => number;
   readonly #stop = new AbortController();
-  /** Bound: the committee of the source epoch, and one for each later change of writers. */
+  /** Bound: the committee of the source epoch, one for each later change of writers, and `committeeWritersMax` earlier ones. */
   readonly #sources: SourceCommittee[] = [];
-  /** Whether a committee was lost since the source epoch. */
-  readonly #wasCommitteeLost: boolean;
+  /** Whether no quorum has every write any more. The transfer then collects what is left, until nothing more arrives. */
+  readonly #isTimed: boolean;
   #transferred = 0;
   #deadlineMs: number;
 
@@ -83,12 +87,16 @@ export class RegisterTransfer {
     this.#transport = options.transport;
     this.#nowMs = options.nowMs;
     this.#deadlineMs = options.nowMs() + idleTimeout.maxMs;
-    this.#wasCommitteeLost = isLostSince(trust.network, sourceEpoch);
     setMaxListeners(0, this.#stop.signal);
-    // A sole writer that lost its disk has no source.
     const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self).length;
-    this.#fetchFrom(committee, Math.min(committee.quorum - Number(wasMember), others));
-    if (options.isRecovering && !this.#wasCommitteeLost) this.#recoverFromCurrent(sourceEpoch);
+    const isLost = isLostSince(trust.network, sourceEpoch);
+    // A sole writer that lost its disk has no other source than the writers before it.
+    this.#isTimed = isLost || (options.isRecovering === true && others === 0);
+    if (this.#isTimed) this.#fetchFromFormer(committee);
+    const needed = Math.min(committee.quorum - Number(wasMember), others);
+    if (others > 0) this.#fetchFrom(committee, isLost ? neverEnough : needed);
+    else if (this.#sources.length === 0) this.#fetchFrom(committee, 0);
+    if (options.isRecovering && !isLost) this.#recoverFromCurrent(sourceEpoch);
     else this.#fetchFromLater(sourceEpoch);
   }
 
@@ -116,7 +124,7 @@ export class RegisterTransfer {
 
   get #isComplete(): boolean {
     if (this.progress.until === registerKeys.end) return true;
-    if (!this.#wasCommitteeLost) return false;
+    if (!this.#isTimed) return false;
     if (this.#isCutOff) this.#extendDeadline(Number.POSITIVE_INFINITY);
     return this.#nowMs() > this.#deadlineMs;
   }
@@ -130,13 +138,18 @@ export class RegisterTransfer {
     const { needed = 0, scans = [] } = this.#sources.at(-1) ?? {};
     const isReachable = ({ reached, lastResponseMs }: InventoryScan): boolean =>
       reached === registerKeys.end || this.#nowMs() - lastResponseMs < reachableForMs;
-    return scans.filter(isReachable).length < Math.min(needed, scans.length);
+    return (
+      needed < neverEnough && scans.filter(isReachable).length < Math.min(needed, scans.length)
+    );
   }
 
-  #fetchFrom(committee: Network, needed: number, epoch = this.#trust.network.epoch): void {
+  #fetchFrom(
+    committee: Network,
+    needed: number,
+    { epoch = this.#trust.network.epoch, members = committee.writers } = {},
+  ): void {
     const { signal } = this.#stop;
-    // More than f members of a lost committee may be in other hands, so they vouch for nothing.
-    const isLost = isLostSince(this.#trust.network, committee.epoch);
+    const { f } = committee.faults;
     const context = {
       committee,
       trust: this.#trust,
@@ -146,17 +159,29 @@ export class RegisterTransfer {
       transport: this.#transport,
       signal,
       nowMs: this.#nowMs,
-      offers: new Offers(this.#view, isLost ? committee.writers.length : committee.faults.f),
-      isTimed: this.#wasCommitteeLost,
+      offers: new Offers(this.#view, needed === neverEnough ? committee.writers.length : f),
+      isTimed: this.#isTimed,
       onTransferred: (newBytes: number): void => {
         this.#transferred++;
         this.#extendDeadline(newBytes * idleTimeout.msPerByte);
       },
     };
-    const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self);
+    const others = members.filter(({ nodeKey }) => nodeKey !== this.#self);
     const scans = others.map(({ index }) => new InventoryScan(context, Number(index)));
     this.#sources.push({ needed, scans });
     for (const scan of scans) void scan.run();
+  }
+
+  /** Writers that left before a committee may still have registers that it never received. */
+  #fetchFromFormer(committee: Network): void {
+    const known = new Set([this.#self, ...committee.writers.map(({ nodeKey }) => nodeKey)]);
+    const knownMax = known.size + limits.committeeWritersMax;
+    for (const earlier of lineageOf(committee).toReversed()) {
+      if (earlier.group !== committee.group || known.size >= knownMax) return;
+      const members = earlier.writers.filter(({ nodeKey }) => !known.has(nodeKey));
+      for (const { nodeKey } of members) known.add(nodeKey);
+      if (members.length > 0) this.#fetchFrom(earlier, neverEnough, { members });
+    }
   }
 
   /** Unless a writer has joined, members do not fetch what they missed. So only a quorum of them has every write. */
@@ -178,16 +203,11 @@ export class RegisterTransfer {
     let previous = "";
     for (const later of lineageOf(network)) {
       if (later.group !== network.group || later.epoch <= sourceEpoch) continue;
-      if (keysOf(later) !== previous || later.epoch === network.epoch)
-        this.#fetchFrom(later, later.faults.f + 1, later.epoch);
+      const isSame = keysOf(later) === previous && later.epoch < network.epoch;
       previous = keysOf(later);
+      if (isSame) continue;
+      if (isLostSince(network, later.epoch)) this.#fetchFrom(later, neverEnough);
+      else this.#fetchFrom(later, later.faults.f + 1, { epoch: later.epoch });
     }
   }
-}
-
-function isLostSince(network: Network, sourceEpoch: number): boolean {
-  return lineageOf(network).some(
-    ({ group, epoch, parent }) =>
-      group === network.group && epoch > sourceEpoch && parent?.at.refounded !== undefined,
-  );
 }

@@ -83,9 +83,9 @@ export class RegisterService implements Service {
     this.#openState = openState;
   }
 
-  /** Whether all registers of earlier epochs have been fetched. */
+  /** For a writer: whether it has all registers of earlier epochs. Former writers drop theirs on its word. */
   get isComplete(): boolean {
-    return this.#host?.isComplete ?? true;
+    return this.#host?.isComplete ?? false;
   }
 
   /** For a writer: whether it cannot serve the registers, although it is not new. */
