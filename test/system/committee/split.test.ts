@@ -5,6 +5,15 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readLink } from "../../../src/app/client/links/index.ts";
+import { epochSpans } from "../../../src/app/host/store/epochs/epoch-end.ts";
+import { openHostStore } from "../../../src/app/host/store/open-store.ts";
+import { planReplay, replayEpochs } from "../../../src/app/host/store/recovery/replay.ts";
+import { readMirrorState } from "../../../src/app/host/store/stored-state.ts";
+import { loadGenesis } from "../../../src/app/shared/trust-files/index.ts";
+import { lineageOf } from "../../../src/core/committee/index.ts";
+import { rootOf } from "../../../src/core/crypto/index.ts";
+import { stateKeys } from "../../../src/core/mirror/index.ts";
+import { SodiumVerifier } from "../../../src/io/signatures/index.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, smalti, until } from "../../support/hosts/net.ts";
@@ -44,6 +53,7 @@ describe("a network that splits", () => {
     receipt = join(net.directory, "receipt.json");
     root = (await reader.status()).group;
     await publish(net.host("w0"), { a: "hello\n" }, "--receipt", receipt);
+    await net.must("epoch", "end", "--sign-with", net.testnet.administratorKey);
     await net.agree(1);
   });
   after(async () => {
@@ -138,6 +148,29 @@ describe("a network that splits", () => {
     assert.equal(await must(w1, "cat", "debian/more"), "A\n");
     const states = await Promise.all(a.map((host) => host.status()));
     assert.ok(states.every(({ height }) => height === 3));
+  });
+
+  test("in a group's first epoch, a host can rewind to a checkpoint, as a refounding needs", async () => {
+    const [w0 = assert.fail(), w1 = assert.fail()] = a;
+    await w1.end("SIGTERM");
+    const network = await loadGenesis(join(w1.host.home, "config", "genesis.json"));
+    const verifier = new SodiumVerifier();
+    const { store } = await openHostStore(join(w1.host.home, "data"));
+    try {
+      const { log, commit } =
+        readMirrorState(store.state, stateKeys.certifiedState) ?? assert.fail();
+      const at = { size: log.size, root: rootOf(log), note: "", commit };
+      store.batches.setEpochSpans(epochSpans(network));
+      const plan = planReplay(store, { lineage: lineageOf(network), at, snapshots: [] });
+      assert.deepEqual([plan?.epochs.length, plan?.snapshot?.epoch], [2, 1]);
+      const replayed = await replayEpochs(store, { ...(plan ?? assert.fail()), at, verifier });
+      assert.equal(replayed.height, 3);
+    } finally {
+      await store.close();
+    }
+    await w1.start();
+    await appendVia(w0, "after the rewind");
+    assert.equal(await must(w1, "cat", "debian/more"), "A\n");
   });
 
   test("the absent writers form the other group, at the same checkpoint", async () => {

@@ -96,9 +96,6 @@ async function split(world: World, random: Prng): Promise<void> {
 /** A group of two loses a member, and continues with a new one. */
 async function refoundGroup(world: World, random: Prng, members: readonly string[]): Promise<void> {
   const [kept = "", lost = ""] = members;
-  // In a group's first epoch, no host can rewind to an earlier checkpoint. A publication ends with a new one.
-  const last = await world.tree(new Map([["f", "last"]]));
-  await operate(world, kept, "publish", last, "half0", "--key", world.net.publisherKey);
   await stop(world, lost);
   const before = (await statusOf(world.host(kept).url))?.epoch;
   const { home, url } = world.host(kept);

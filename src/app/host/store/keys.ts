@@ -33,6 +33,9 @@ export const logKeys = {
   snapshot: "meta/snapshot",
   /** The snapshot that this host created and that no quorum has confirmed yet. */
   unconfirmedSnapshot: "meta/made-snapshot",
+  /** The last snapshot from before a split, and its group. A replay begins there until the new group has its own. */
+  inheritedSnapshot: "meta/inherited-snapshot",
+  inheritedGroup: "meta/inherited-group",
   /** The digest of the last snapshot beside which this host stored a list of its history. */
   historyListOf: "meta/history-list-of",
   /** The newest snapshot whose pieces this host began to fetch. */

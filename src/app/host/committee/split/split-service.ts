@@ -60,7 +60,7 @@ export class SplitService {
       version: 1,
       host: config.moniker,
       network: network.group,
-      lineage: lineageOf(network).map(({ group }) => group),
+      lineage: [...new Set(lineageOf(network).map(({ group }) => group))],
       plans: this.#plans(),
       groups: this.#groups(),
     };

@@ -1,5 +1,6 @@
 import {
   bigEndian,
+  defined,
   equalBytes,
   hasRule,
   type Result,
@@ -23,6 +24,7 @@ import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { logKeys, logSpaces } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";
 import { stateAtRefounding } from "./epoch-end.ts";
+import { inheritSnapshotWrites } from "./stored-snapshots.ts";
 
 type Writes = (readonly [string, Uint8Array | undefined])[];
 
@@ -58,9 +60,7 @@ export function splitWrites(store: StateStore, network: Network): Writes {
     // New hosts of a refounded network begin with a snapshot of an earlier epoch.
     ...(isRefounded
       ? []
-      : ([[logKeys.snapshot], [logKeys.unconfirmedSnapshot]] as const).map(
-          ([key]) => [key, undefined] as const,
-        )),
+      : inheritSnapshotWrites(store, defined(network.parent, "it split").network)),
     ...lowerCompleteHeight(store, state.height),
   ];
 }

@@ -81,6 +81,7 @@ async function removeOtherSnapshots(
   const kept = new Set([installed, newest].flatMap(namesToKeep));
   state.write([
     [logKeys.snapshot, undefined],
+    [logKeys.inheritedSnapshot, undefined],
     [logKeys.unconfirmedSnapshot, undefined],
   ]);
   await snapshots.exclusively(() => snapshots.keepOnly(kept, () => state.flushed()));

@@ -6,6 +6,7 @@ import {
   hasRule,
   limits,
   type Result,
+  toHex,
 } from "../../../../core/base/index.ts";
 import { digest, encode, fields, natural, read, type Shape } from "../../../../core/codec/index.ts";
 import type { Network, SnapshotRef } from "../../../../core/committee/index.ts";
@@ -22,6 +23,7 @@ import {
 import type { FrozenState, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";
+import type { GroupEpoch } from "./group-epoch.ts";
 import { historyListName, offerName, type SnapshotFiles } from "./snapshot-files.ts";
 import { type SnapshotControl, writePieces } from "./write-pieces.ts";
 
@@ -156,11 +158,41 @@ export function offerSnapshot(state: StateStore, created: EpochSnapshot | undefi
     [logKeys.unconfirmedSnapshot, undefined],
     [logKeys.snapshot, snapshot && encodeSnapshotRef(snapshot)],
   ]);
+  if (snapshot !== undefined) state.write([[logKeys.inheritedSnapshot, undefined]]);
+}
+
+/** Returns the snapshot that this host kept when its group split from another, and the epoch of that one. */
+export function readInheritedSnapshot(
+  state: Pick<StateStore, "get">,
+): (EpochSnapshot & GroupEpoch) | undefined {
+  const snapshot = readSnapshotRef(state, logKeys.inheritedSnapshot);
+  const group = state.get(logKeys.inheritedGroup);
+  return snapshot && group && { ...snapshot, group: toHex(group) as Digest };
+}
+
+/** Returns the writes that end the offer of the snapshots of a network that has split, and keep the newest for a replay. */
+export function inheritSnapshotWrites(
+  state: Pick<StateStore, "get">,
+  parent: Pick<Network, "group" | "epoch">,
+): (readonly [string, Uint8Array | undefined])[] {
+  const newest = [readUnconfirmedSnapshot(state), readOfferedSnapshot(state)].find(
+    (snapshot) => snapshot !== undefined && snapshot.epoch <= parent.epoch,
+  );
+  const ended = [logKeys.snapshot, logKeys.unconfirmedSnapshot].map(
+    (key) => [key, undefined] as const,
+  );
+  if (newest === undefined) return ended;
+  return [
+    ...ended,
+    [logKeys.inheritedSnapshot, encodeSnapshotRef(newest)],
+    [logKeys.inheritedGroup, fromHex(parent.group)],
+  ];
 }
 
 /** The snapshots that the state refers to. */
 export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochSnapshot[] {
-  return [readOfferedSnapshot(state) ?? [], readUnconfirmedSnapshot(state) ?? []].flat();
+  const reads = [readOfferedSnapshot, readUnconfirmedSnapshot, readInheritedSnapshot];
+  return reads.flatMap((readOne) => readOne(state) ?? []);
 }
 
 /**

@@ -22,9 +22,10 @@ import {
 } from "../../../../core/replica/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
 import { isVoidRefounding, stateAtRefounding } from "../epochs/epoch-end.ts";
+import { isSameGroupEpoch } from "../epochs/group-epoch.ts";
 import { splitWrites } from "../epochs/split-writes.ts";
 import { removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
-import type { EpochSnapshot } from "../epochs/stored-snapshots.ts";
+import { type EpochSnapshot, readInheritedSnapshot } from "../epochs/stored-snapshots.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys, logSpaces } from "../keys.ts";
 import { readChangeList } from "../read-change-list.ts";
@@ -46,7 +47,8 @@ interface ReplayPlan {
 
 /**
  * Returns the shortest replay for which this host has all data. A host that crashed just after an epoch began has no
- * snapshot for that epoch, but still has the one for the previous epoch.
+ * snapshot for that epoch, but still has the one for the previous epoch. A group that began with a split starts from
+ * its parent's.
  */
 export function planReplay(
   store: HostStore,
@@ -57,11 +59,17 @@ export function planReplay(
   },
 ): ReplayPlan | undefined {
   const { lineage, at, snapshots } = target;
+  const inherited = readInheritedSnapshot(store.state);
+  const all = [
+    ...snapshots.flatMap((own) =>
+      own ? { ...own, group: defined(lineage.at(-1), "an epoch").group } : [],
+    ),
+    ...(inherited ? [inherited] : []),
+  ];
   for (let i = lineage.length - 1; i >= 0; i--) {
-    const { epoch, group, parent } = lineage[i] as Network;
-    // A replay cannot cross a split: this host may have been in the other group, or in neither.
-    if (parent !== undefined && parent.network.group !== group) return undefined;
-    const named = snapshots.find((snapshot) => snapshot?.epoch === epoch);
+    const network = lineage[i] as Network;
+    const { parent } = network;
+    const named = all.find((snapshot) => isSameGroupEpoch(snapshot, network));
     if (parent !== undefined && named === undefined) continue;
     const after = parent?.at.commit.index ?? 0;
     return hasBatches(store, after, at) ? { epochs: lineage.slice(i), snapshot: named } : undefined;
@@ -95,7 +103,7 @@ export async function replayEpochs(
     ended = (
       await restoreSnapshot(store, {
         snapshot,
-        newest: defined(epochs.at(-1), "a replay plan has an epoch"),
+        newest: defined(epochs[0], "a replay plan has an epoch"),
       })
     ).ended;
   for (const [i, network] of epochs.entries()) {
@@ -128,13 +136,23 @@ function epochStartWrites(
   ended: MirrorState | undefined,
 ): readonly (readonly [string, Uint8Array | undefined])[] {
   if (ended === undefined) return [[stateKeys.mirror, encodeState(initialState(network))]];
-  if (network.parent?.at.refounded === undefined)
+  const { parent, group } = network;
+  if (parent?.network.group === group && parent.at.refounded === undefined)
     return [[stateKeys.mirror, encodeState(successorState(ended, network))]];
   state.write([[stateKeys.certifiedState, encodeState(ended)]]);
   // The epoch's batches are already stored, and are executed next.
   const isBatch = (key: string): boolean =>
     [logSpaces.batch, logSpaces.certificate].some((space) => key.startsWith(`${space}/`));
-  return splitWrites(state, network).filter(([key]) => !isBatch(key));
+  // The snapshots that the state names now are those of the last group.
+  const snapshotKeys: readonly string[] = [
+    logKeys.snapshot,
+    logKeys.unconfirmedSnapshot,
+    logKeys.inheritedSnapshot,
+    logKeys.inheritedGroup,
+  ];
+  return splitWrites(state, network).filter(
+    ([key]) => !isBatch(key) && !snapshotKeys.includes(key),
+  );
 }
 
 /** Executes the batches of an epoch up to the checkpoint `at`. Returns the state at that checkpoint. */
