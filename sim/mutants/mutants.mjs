@@ -1310,7 +1310,7 @@ export const mutants = [
   },
   {
     file: "io/storage/record-log.js",
-    find: "this.#offset >= this.segmentBytes || (this.#isSealRequested && this.#offset > 0)",
+    find: "this.#offset >= Math.min(this.segmentBytes, this.#sealFrom)",
     put: "this.#offset >= this.segmentBytes",
     says: "the segment that is written to is never given back",
   },

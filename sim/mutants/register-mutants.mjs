@@ -162,14 +162,14 @@ export const registerMutants = [
   },
   {
     file: "app/host/register-server/register-transfer.js",
-    find: "this.#fetchFrom(committee, Math.min(committee.quorum - Number(wasMember), others));",
-    put: "this.#fetchFrom(committee, 1);",
+    find: "Math.min(committee.quorum - Number(wasMember), others);",
+    put: "1;",
     says: "registers: the transfer asks one server only",
   },
   {
     file: "app/host/register-server/register-transfer.js",
-    find: "this.#fetchFrom(committee, Math.min(committee.quorum - Number(wasMember), others));",
-    put: "this.#fetchFrom(committee, committee.quorum - 1);",
+    find: "Math.min(committee.quorum - Number(wasMember), others);",
+    put: "committee.quorum - 1;",
     says: "registers: the transfer asks one server too few",
   },
   {
@@ -241,7 +241,7 @@ export const registerMutants = [
   },
   {
     file: "app/host/register-server/register-transfer.js",
-    find: "keysOf(later) !== previous || ",
+    find: "keysOf(later) === previous && ",
     put: "",
     says: "registers: a latecomer asks only the oldest and the newest committee",
     test: "app/registers/register-attacks",

@@ -31,9 +31,9 @@ export const walkMutants = [
     story: "five callers of one appender",
   },
   {
-    file: "app/host/register-server/register-transfer.js",
-    find: "epoch > sourceEpoch && parent?.at.refounded",
-    put: "epoch > sourceEpoch && epoch === trust.network.epoch && parent?.at.refounded",
+    file: "app/host/register-server/periods.js",
+    find: "epoch > sourceEpoch",
+    put: "epoch > sourceEpoch && epoch === network.epoch",
     says: "only the newest change of epochs may be a refounding",
     story: "refounded, refounded again",
   },
@@ -179,8 +179,8 @@ export const walkMutants = [
   },
   {
     file: "app/host/store/recovery/replay.js",
-    find: "if (parent !== undefined && parent.network.group !== group)",
-    put: "if (parent !== undefined && (parent.network.group !== group || parent.at.refounded !== undefined))",
+    find: "const { parent } = network;",
+    put: "const { parent } = network; if (parent?.at.refounded !== undefined) return undefined;",
     says: "a refounded network cannot be refounded",
     story: "refounded, refounded again",
   },

@@ -9,7 +9,6 @@ import {
   type StateStore,
   StorageError,
 } from "../ports/index.ts";
-import type { FileBlobErasure } from "./blob-erasure.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { packedType, packName, packNumber } from "./blob-location.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
@@ -31,7 +30,7 @@ const adoptedBatchSize = 256;
 const sealAttemptsMax = 16;
 
 type Store = BlobStore & {
-  readonly erasure: FileBlobErasure;
+  readonly erasure: { readonly knowsRefusals: boolean };
   expandRecipe(digest: Digest): Promise<void>;
 };
 
