@@ -73,7 +73,7 @@ export const serviceMutants = [
   {
     file: "io/storage/bucket-deletions.js",
     find: "await oldVersions.sweep();",
-    put: "",
+    put: "undefined;",
     says: "a versioned bucket keeps removed content",
     test: "io/storage/cold-files",
   },

@@ -6,6 +6,7 @@ import type { RegisterHost } from "../../sim/registers/register-host.ts";
 import { RegisterClient } from "../../src/app/client/registers/index.ts";
 import type { Digest } from "../../src/core/base/index.ts";
 import {
+  admitTransferred,
   decodeReply,
   decodeRequest,
   encodeRequest,
@@ -143,6 +144,32 @@ describe("simulated registers", () => {
     void kept.boot(1);
     await world.run(5000);
     for (let i = 0; i < 8; i++) assert.equal(await textOf(world, world.client()), "new");
+  });
+
+  test("a sole kept writer collects what a survivor has, before that one drops it", async () => {
+    const world = new RegisterWorld(1);
+    await world.boot();
+    const [kept = assert.fail(), , ...lost] = world.membersOf(world.newest);
+    world.heldUntilMs.set(`client ${kept.name}`, 20_000);
+    await within(world, world.client().write("stable", Buffer.from("acked"), world.signer("p")));
+    for (const host of lost) host.crash();
+    world.begin([kept], 1, { isRefounded: true });
+    world.firstKnownEpoch = 1;
+    for (let i = 0; i < 60; i++) await world.run(1000).then(() => world.removeTransferred());
+    assert.equal(await textOf(world, world.client()), "acked");
+  });
+
+  test("retired writers cannot vouch for a forged record", async () => {
+    const world = new RegisterWorld(1);
+    const store = new RegisterStore(world.host("h0").store);
+    const [{ newest: network, verifier }, signer] = [world, world.signer("p")];
+    const at = { n: 9, client: signer.publicKey };
+    const proposal = { group: network.group, name: "stable", at, value: Buffer.from("forged") };
+    store.putRecord({ ...signProposal(proposal, signer), consents: { epoch: 0, votes: [] } });
+    const key = registerKeys.newest("stable");
+    const value = { key, stored: store.writes.get(key) ?? assert.fail(), isVouched: true };
+    const trust = { network, verifier, mayWrite: () => true };
+    assert.equal(admitTransferred(world.host("h1").store, value, trust), undefined);
   });
 
   test("a far timestamp that the lost committee certified hides no write", async () => {

@@ -37,7 +37,7 @@ export function timestampFloor(network: Network): number {
 const timestampsPerRefounding = 2 ** 32;
 
 /** The keys of a lost committee may be in other hands, so they cannot certify a timestamp after its refounding. */
-export function isInRange(network: Network, { at, consents }: RegisterRecord): boolean {
+function isInRange(network: Network, { at, consents }: RegisterRecord): boolean {
   const next = refoundingsOf(network).findIndex(({ epoch }) => epoch > consents.epoch);
   return next < 0 || at.n <= (next + 1) * timestampsPerRefounding;
 }

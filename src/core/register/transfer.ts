@@ -17,7 +17,7 @@ import {
   type RegisterRequest,
 } from "./messages.ts";
 import { isLater, isSignedFor, proposalShape, type Timestamp, zeroTimestamp } from "./proposal.ts";
-import { decodeRecord, isInRange, isValidRecord } from "./record.ts";
+import { decodeRecord, isValidRecord } from "./record.ts";
 import {
   nameFromKey,
   RegisterStore,
@@ -127,7 +127,7 @@ export function hasSameOrLater(view: RegisterView, entry: InventoryEntry): boole
 export interface TransferredValue {
   readonly key: string;
   readonly stored: Uint8Array;
-  /** More than f members have exactly these bytes, so an honest one has verified them. */
+  /** More than f members have exactly these bytes, so an honest one has consented to a proposal. */
   readonly isVouched: boolean;
 }
 
@@ -155,7 +155,7 @@ export function admitTransferred(
 
 function admitRecord(
   view: RegisterView,
-  { key, stored, isVouched }: TransferredValue,
+  { key, stored }: TransferredValue,
   { network, verifier }: TransferTrust,
 ): ReturnType<typeof admitTransferred> {
   const decoded = decodeRecord(storedWire(stored));
@@ -163,9 +163,7 @@ function admitRecord(
   const record = decoded.value;
   const { name, at } = record;
   const isUnderOwnKey = key === registerKeys.newest(name) || key === registerKeys.old(name, at);
-  const isValid = (): boolean =>
-    isVouched ? isInRange(network, record) : isValidRecord({ network, verifier }, record);
-  if (!isUnderOwnKey || !isValid()) return undefined;
+  if (!isUnderOwnKey || !isValidRecord({ network, verifier }, record)) return undefined;
   const store = new RegisterStore(view);
   const isNew = isLater(at, store.currentHeader(name)?.at ?? zeroTimestamp);
   store.putRecord(record);

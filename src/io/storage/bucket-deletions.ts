@@ -53,8 +53,8 @@ export class BucketDeletions {
     const { due, obstacle } = await this.#uploadCopies();
     try {
       await this.#deleteAll(due);
-      await oldVersions.sweep();
-      this.problem = obstacle ?? oldVersions.problem;
+      const refusal = await oldVersions.sweep();
+      this.problem = obstacle ?? refusal;
     } catch (error) {
       this.problem = `removed files are still in the bucket: ${messageOf(error)}`;
     }

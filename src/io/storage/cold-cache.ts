@@ -8,7 +8,7 @@ import type { BlobVolumes } from "./blob-volumes.ts";
 import { type BucketReads, rangeBytes } from "./bucket-reads.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
-import { compareWithObject, Mismatches } from "./object-comparison.ts";
+import { compareWithObject, Mismatches, withLocalBlocks } from "./object-comparison.ts";
 import { ReadAhead } from "./read-ahead.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
@@ -59,7 +59,9 @@ export class ColdCache {
   readonly #evicted = new BoundedSet<string>(trackedFilesMax, "oldest");
   /** Reads that rely on restored bytes. Bound: the reads in progress. */
   readonly #reads = new Set<{ readonly name: string }>();
-  readonly mismatches: Mismatches = new Mismatches();
+  readonly mismatches: Mismatches = new Mismatches(
+    (name) => this.isUploaded(name) || this.#deps.index.isDetached(name),
+  );
   /** Each write to a file, and each eviction, waits for the one before. Bound: the files that are being changed. */
   readonly #changes = new Map<string, Promise<unknown>>();
   /** Bound: the running calls of {@link unlessChanged}. */
@@ -123,12 +125,14 @@ export class ColdCache {
   }
 
   /**
-   * Restores a whole file. Returns false if the bucket does not have it, it was removed, or the store is closing. Throws
+   * Restores a whole file, or its holes. Returns false if the bucket does not have it, it was removed, or the store is closing. Throws
    * BucketError.
    */
-  async restoreAll(name: string, size: number): Promise<boolean> {
+  async restoreAll(name: string, size: number, what: "holes" | "all"): Promise<boolean> {
     let offset = 0;
-    for await (const bytes of this.#deps.reads.stream(name, size)) {
+    for await (const remote of this.#deps.reads.stream(name, size)) {
+      const bytes =
+        what === "all" ? remote : await withLocalBlocks(this.#path(name), remote, offset);
       if (this.#deps.signal.aborted || !(await this.#write(name, bytes, offset))) return false;
       offset += bytes.length;
     }
@@ -344,6 +348,7 @@ export class ColdCache {
 
   /** Replaces files that were not used recently by holes, until the others fit the cache. */
   async #evictUnused(): Promise<void> {
+    if (this.isFull) this.mismatches.forgetRemoved();
     for (const [name, size] of this.#deps.index.entriesWrapping(this.#clockHand)) {
       if (!this.isFull || this.#deps.signal.aborted) return;
       this.#clockHand = name;

@@ -5,6 +5,7 @@ import { isPackName } from "./blob-location.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
 import { BucketDeletions } from "./bucket-deletions.ts";
 import { BucketReads } from "./bucket-reads.ts";
+import { BucketSurvey } from "./bucket-survey.ts";
 import { BucketUploads } from "./bucket-uploads.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache } from "./cold-cache.ts";
@@ -41,6 +42,7 @@ interface Workers {
   readonly uploads: BucketUploads;
   readonly deletions: BucketDeletions;
   readonly unread: UnreadPacks;
+  readonly survey: BucketSurvey;
 }
 
 /**
@@ -115,9 +117,19 @@ export class ColdFiles {
       uploadPacks: () => uploads.run([]),
       onNameFreed: () => this.notifyWork(),
     });
-    const unread = new UnreadPacks({ ...parts, onRead: () => this.#requestDeletions(true) });
-    this.#workers = { files, uploads, deletions, unread };
-    this.#running = Promise.all([this.#run(this.#workers), this.reads.monitor()]);
+    const survey = new BucketSurvey({
+      ...parts,
+      isWanted: () => this.#mayHaveContent,
+      onFound: () => this.#requestDeletions(false),
+    });
+    const unread = new UnreadPacks({
+      ...parts,
+      survey,
+      onOther: (name) => this.repairObject(name),
+      onRead: () => this.#requestDeletions(true),
+    });
+    this.#workers = { files, uploads, deletions, unread, survey };
+    this.#running = Promise.all([this.#run(this.#workers), this.reads.monitor(), survey.monitor()]);
   }
 
   async close(): Promise<void> {
@@ -134,7 +146,7 @@ export class ColdFiles {
 
   set target(target: BlobsReport["in"]) {
     this.#index.target = target;
-    this.#mayHaveContent ||= target === "s3";
+    this.#mayHaveContent = true;
     this.#newFiles = undefined;
     this.notifyWork();
   }
@@ -145,7 +157,7 @@ export class ColdFiles {
   }
 
   report(): BlobsReport {
-    const { uploads, unread } = this.#workers ?? {};
+    const { uploads, unread, survey } = this.#workers ?? {};
     const { target } = this;
     return {
       in: target,
@@ -153,7 +165,8 @@ export class ColdFiles {
       ...this.#index.totals,
       hereBytes: this.cache.localBytes,
       waiting: target === "disk" ? this.#migration.remaining : (uploads?.remaining ?? 0),
-      isSettled: !this.#hasWork && !this.#isBusy && unread?.isSettled === true,
+      isSettled:
+        !this.#hasWork && !this.#isBusy && unread?.isSettled === true && survey?.isSettled === true,
       trouble:
         this.#lastError ??
         this.reads.problem ??
@@ -164,7 +177,13 @@ export class ColdFiles {
   }
 
   get #leftovers(): string | undefined {
-    return this.#workers?.unread.problem ?? this.#workers?.deletions.problem;
+    const { unread, deletions, survey } = this.#workers ?? {};
+    return (
+      unread?.problem ??
+      deletions?.problem ??
+      (this.#mayHaveContent ? survey?.problem : undefined) ??
+      this.#oldVersions.problem
+    );
   }
 
   get #lateErasure(): string | undefined {
@@ -211,7 +230,7 @@ export class ColdFiles {
   scheduleErasure(name: string): void {
     if (!this.#mayHaveContent) return;
     this.prioritiseDeletions();
-    this.#workers?.unread.requestListing();
+    this.#workers?.survey.hasten();
     this.#discard(name);
   }
 
@@ -301,7 +320,7 @@ export class ColdFiles {
     // Deletions come first: a bucket at its quota accepts no uploads, and a migration may be stuck.
     await deletions.sweep();
     if (!deletions.isRequested) this.#erasingSinceMs = undefined;
-    if (this.#mayHaveContent) await unread.step();
+    await unread.step();
     await (this.target === "disk" ? this.#migrateToDisk(workers) : this.#offload(workers));
   }
 
@@ -310,7 +329,7 @@ export class ColdFiles {
     const { signal } = this.#stop;
     if (signal.aborted) return;
     const idleMs = Math.min(
-      this.#mayHaveContent ? unread.idleMs : idleMaxMs,
+      unread.idleMs,
       deletions.problem === undefined ? idleMaxMs : passDelay.maxMs,
     );
     if (this.#lastError === undefined && !this.#hasWork && !this.cache.isFull) {
@@ -345,7 +364,7 @@ export class ColdFiles {
     await this.cache.evict();
   }
 
-  async #migrateToDisk({ files, deletions, unread }: Workers): Promise<void> {
+  async #migrateToDisk({ files, deletions, unread, survey }: Workers): Promise<void> {
     await this.#migration
       .run(files, {
         discover: (name, size) => this.discover(name, size),
@@ -353,9 +372,12 @@ export class ColdFiles {
       })
       .finally(() => deletions.sweep());
     if (!this.#mayHaveContent) return;
-    await unread.list();
-    if (await this.#migration.findUnknownFiles(files)) return this.#requestDeletions(false);
+    await survey.listPacks();
+    if (await survey.listLarge()) return this.notifyWork();
     if (this.target !== "disk" || !this.#index.isEmpty || !unread.isSettled) return;
+    await survey.listVersions("");
+    await deletions.sweep();
+    if (this.target !== "disk") return;
     await this.#bucket.release();
     this.#mayHaveContent = this.target !== "disk";
   }

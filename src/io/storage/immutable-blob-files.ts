@@ -30,7 +30,7 @@ const adoptedBatchSize = 256;
 const sealAttemptsMax = 16;
 
 type Store = BlobStore & {
-  readonly erasure: { readonly knowsRefusals: boolean };
+  readonly erasure: { readonly knowsRefusals: boolean; refusal(digest: Digest): Error | undefined };
   expandRecipe(digest: Digest): Promise<void>;
 };
 
@@ -122,6 +122,13 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     const digest = digestInName(name);
     if (digest !== undefined) return this.#store.state(digest) === "suspect";
     return this.#index.packedIn(packNumber(name), "suspect").length > 0;
+  }
+
+  isErased(name: string): boolean {
+    const digest = digestInName(name);
+    return (
+      digest !== undefined && !this.has(name) && this.#store.erasure.refusal(digest) !== undefined
+    );
   }
 
   expect(name: string, size: number): void {

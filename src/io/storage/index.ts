@@ -10,7 +10,7 @@
  * - Disk space: content reserves its size in `disk-budget.ts`; `disk-reserve.ts` keeps a full host working.
  * - Cold storage (`cold-files.ts`): offloads immutable files to an S3 bucket (`s3-bucket.ts`, `claimed-bucket.ts`), and
  *   keeps a local cache of them (`cold-cache.ts`). Each operation on objects has one gate: `bucket-reads.ts`,
- *   `bucket-uploads.ts` and `bucket-deletions.ts`. `unread-packs.ts` recovers what the index (`cold-index.ts`) lacks.
+ *   `bucket-uploads.ts` and `bucket-deletions.ts`. `bucket-survey.ts` finds what the index (`cold-index.ts`) lacks.
  */
 
 export type { BlobStoreOptions } from "./blob-options.ts";

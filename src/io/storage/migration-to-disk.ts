@@ -1,7 +1,7 @@
 import { bytesText } from "../../core/base/index.ts";
 import { diskSpace, unlessAbsent } from "../files/index.ts";
 import { BucketError, DiskFullError } from "../ports/index.ts";
-import { isBlobObjectName, isPackName } from "./blob-location.ts";
+import { isPackName } from "./blob-location.ts";
 import type { BlobVolumes } from "./blob-volumes.ts";
 import type { BucketReads } from "./bucket-reads.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
@@ -10,6 +10,7 @@ import type { ColdIndex } from "./cold-index.ts";
 import { syncFile } from "./cold-recovery.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
 import { localPath } from "./large-directory.ts";
+import { isObjectIntact } from "./object-integrity.ts";
 import { listedSize } from "./pack-objects.ts";
 
 interface MigrationParts {
@@ -73,24 +74,6 @@ export class MigrationToDisk {
     throw new BucketError(bucket.where, reason);
   }
 
-  /**
-   * Has the next pass move the large files that the index lacks, as after a backup was restored. Returns whether there
-   * are any. Throws BucketError.
-   */
-  async findUnknownFiles(files: ImmutableFiles): Promise<boolean> {
-    const { bucket, index } = this.#parts;
-    let hasFound = false;
-    for await (const { name, bytes } of bucket.list("large/")) {
-      const isKnown = index.sizeOf(name) !== undefined || index.isDetached(name);
-      if (isKnown || isPackName(name) || !isBlobObjectName(name)) continue;
-      if (!files.canAdopt) return true;
-      files.expect(name, bytes);
-      index.detach(name, { isDispensable: false });
-      hasFound = true;
-    }
-    return hasFound;
-  }
-
   /** A detached object of a large file waits for an upload, or is the only copy after a backup was restored. */
   async #settleDetached(files: ImmutableFiles, events: MigrationEvents): Promise<void> {
     const { bucket, index } = this.#parts;
@@ -129,8 +112,12 @@ export class MigrationToDisk {
     };
     const isIntact = (): Promise<boolean> => files.isIntactLocally(name, size);
     if (await move(isIntact)) return true;
-    await bucket.unlessUnreadable(() => cache.restoreAll(name, size));
+    await bucket.unlessUnreadable(() => cache.restoreAll(name, size, "holes"));
     if (signal.aborted || (await move(isIntact))) return true;
+    // What the disk had may be the only good copy of these bytes, so only an intact object replaces it.
+    const replaceAll = async (): Promise<boolean> =>
+      (await isObjectIntact(reads, name, size, signal)) && cache.restoreAll(name, size, "all");
+    if ((await bucket.unlessUnreadable(replaceAll)) && (await move(isIntact))) return true;
     if (reads.isFailing(name) && !reads.isUnreadable(name)) return false;
     return move(async () => {
       await files.findSuspects(name, size).catch((error: unknown) => {

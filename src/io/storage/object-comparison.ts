@@ -1,11 +1,13 @@
 import type { Stats } from "node:fs";
 import { open } from "node:fs/promises";
-import { BoundedMap } from "../../core/base/index.ts";
+import { unlessAbsent } from "../files/index.ts";
 import { type BucketReads, rangeBytes } from "./bucket-reads.ts";
 
 /** Holes begin and end at multiples of this, since restored ranges do. */
 const blockBytes = 4096;
 const emptyBlock = Buffer.alloc(blockBytes);
+
+const isHole = (block: Buffer): boolean => block.equals(emptyBlock.subarray(0, block.length));
 
 interface LocalFile {
   readonly path: string;
@@ -48,10 +50,25 @@ export async function compareWithObject(
 function matchesExceptHoles(own: Buffer, remote: Uint8Array): boolean {
   for (let start = 0; start < own.length; start += blockBytes) {
     const block = own.subarray(start, start + blockBytes);
-    const isHole = block.equals(emptyBlock.subarray(0, block.length));
-    if (!isHole && !block.equals(remote.subarray(start, start + blockBytes))) return false;
+    if (!isHole(block) && !block.equals(remote.subarray(start, start + blockBytes))) return false;
   }
   return true;
+}
+
+/** Returns bytes of an object, with the blocks of the local file in their place wherever that has no hole. */
+export async function withLocalBlocks(
+  path: string,
+  remote: Uint8Array,
+  offset: number,
+): Promise<Uint8Array> {
+  const own = Buffer.alloc(remote.length);
+  const file = await unlessAbsent(path, () => open(path, "r"));
+  await file?.read(own, 0, own.length, offset).finally(() => file.close());
+  for (let start = 0; start < own.length; start += blockBytes) {
+    const block = own.subarray(start, start + blockBytes);
+    if (isHole(block)) block.set(remote.subarray(start, start + blockBytes));
+  }
+  return own;
 }
 
 /** The pause before an object that differed again is compared once more, and the count that is a problem. */
@@ -59,10 +76,13 @@ const mismatch = { firstMs: 1000, maxMs: 600_000, reportedFrom: 3, trackedMax: 1
 
 /** Remembers objects that differ from their files, so that a bucket which damages uploads causes no endless traffic. */
 export class Mismatches {
-  readonly #objects = new BoundedMap<string, { readonly count: number; readonly untilMs: number }>(
-    mismatch.trackedMax,
-    "oldest",
-  );
+  /** Bound: `trackedMax`. While it is full, no other object is compared. */
+  readonly #objects = new Map<string, { readonly count: number; readonly untilMs: number }>();
+  readonly #exists: (name: string) => boolean;
+
+  constructor(exists: (name: string) => boolean) {
+    this.#exists = exists;
+  }
 
   record(name: string, isSame: boolean): void {
     const count = (this.#objects.get(name)?.count ?? 0) + 1;
@@ -72,14 +92,17 @@ export class Mismatches {
   }
 
   isPaused(name: string): boolean {
-    return performance.now() < (this.#objects.get(name)?.untilMs ?? 0);
+    const known = this.#objects.get(name);
+    return known ? performance.now() < known.untilMs : this.#objects.size >= mismatch.trackedMax;
   }
 
-  /** It lapses if the file is not compared again, as after its removal. */
+  forgetRemoved(): void {
+    for (const name of this.#objects.keys()) if (!this.#exists(name)) this.#objects.delete(name);
+  }
+
   get problem(): string | undefined {
-    const recentMs = performance.now() - 60_000;
-    for (const [name, { count, untilMs }] of this.#objects)
-      if (count >= mismatch.reportedFrom && untilMs > recentMs)
+    for (const [name, { count }] of this.#objects)
+      if (count >= mismatch.reportedFrom && this.#exists(name))
         return `the bucket keeps returning ${name} with other bytes than this host has, so it stays on the disk`;
     return undefined;
   }

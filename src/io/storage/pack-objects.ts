@@ -26,13 +26,16 @@ export async function fingerprintOfFile(path: string, bytes: number): Promise<Fi
   return { bytes, tail: sha256(tail) };
 }
 
-/** A longer or shorter object than `bytes` gives another hash. Returns `undefined` if it is missing. Throws BucketError. */
+/** Returns `undefined` if the object is missing. Throws BucketError, also if it does not end after `bytes`. */
 export async function fingerprintOfObject(
   bucket: Bucket,
   name: string,
   bytes: number,
 ): Promise<Fingerprint | undefined> {
-  const tail = await bucket.get(name, Math.max(0, bytes - tailBytes), bytes + 1);
+  const start = Math.max(0, bytes - tailBytes);
+  const tail = await bucket.get(name, start, bytes + 1);
+  if (tail !== undefined && tail.length !== bytes - start)
+    throw new BucketError(bucket.where, `${name} does not have ${bytes} bytes`);
   return tail && { bytes, tail: sha256(tail) };
 }
 

@@ -71,8 +71,20 @@ export function openS3Bucket(options: S3Options): Bucket {
           // Object").
           if (!isMissing(error)) throw error;
         }
+        await confirmDeletion(requests, `${prefix}${name}`);
       }),
   };
+}
+
+/** A proxy may respond with 200 and a login page. Credentials that may not read get 403. */
+async function confirmDeletion(requests: S3Requests, key: string): Promise<void> {
+  try {
+    (await requests.send({ method: "HEAD", key })).resume();
+  } catch (error) {
+    if (error instanceof S3Error && [403, 404].includes(error.status)) return;
+    throw error;
+  }
+  throw new CodedError("BUCKET_FAILED", `it still has ${key} after its deletion`);
 }
 
 async function getRange(

@@ -8,7 +8,9 @@ import type { S3Client } from "./s3-uploads.ts";
 const stateValidMs = 60_000;
 /** Most listings for one object. Each has up to 1000 versions. */
 const listingsMax = 20;
-const pagesMax = 1000;
+const pagesMax = 100_000;
+/** These refuse the credentials, and say nothing about the request. */
+const credentialCodes = /Token|AccessKey|Signature|Skewed|Expired/;
 
 /** The versions that a bucket keeps of deleted and overwritten objects. */
 export class S3Versions implements BucketVersions {
@@ -51,8 +53,8 @@ export class S3Versions implements BucketVersions {
     const { requests, retry } = this.#client;
     return retry(() =>
       requests.text({ method: "GET", query }).catch((error: unknown) => {
-        if (error instanceof S3Error && [400, 403, 405, 501].includes(error.status))
-          return undefined;
+        const isRefused = error instanceof S3Error && [400, 403, 405, 501].includes(error.status);
+        if (isRefused && !credentialCodes.test(error.serviceCode)) return undefined;
         throw error;
       }),
     );

@@ -1,18 +1,24 @@
 import { BoundedMap, messageOf } from "../../core/base/index.ts";
 import { BucketError } from "../ports/index.ts";
-import { isBlobObjectName, isPackName, packNumber } from "./blob-location.ts";
+import { packNumber } from "./blob-location.ts";
+import type { BucketSurvey } from "./bucket-survey.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
-import { fingerprintOfObject, identifyPack, listedSize, objectReader } from "./pack-objects.ts";
+import {
+  fingerprintOfObject,
+  identifyPack,
+  isSamePack,
+  listedSize,
+  objectReader,
+} from "./pack-objects.ts";
 import { packedRecords } from "./packed-records.ts";
 import { headBytes } from "./record-reader.ts";
 
-/** Time between two listings, and the least time between two searches for a missing blob; milliseconds. */
-const listEveryMs = 3_600_000;
+/** The least time between two searches for a missing blob, milliseconds. */
 const searchPauseMs = { routine: 60_000, forced: 1000 };
-/** Backoff between the attempts to list the packs, or to read one; milliseconds. */
-const retry = { firstMs: 500, listingMaxMs: 60_000, readingMaxMs: 600_000 };
+/** Backoff between the attempts to read a pack, after an error and after a gap; milliseconds. */
+const retry = { firstMs: 500, errorMaxMs: 600_000, gapMaxMs: 7 * 86_400_000 };
 /** A forced search repeats a read at the earliest after this multiple of its duration. */
 const forcedPauseFactor = 10;
 /** A pack counts as damaged after this many reads in a row with a gap. */
@@ -32,13 +38,16 @@ interface UnreadDeps {
   readonly bucket: ClaimedBucket;
   readonly index: ColdIndex;
   readonly files: ImmutableFiles;
+  readonly survey: BucketSurvey;
   readonly signal: AbortSignal;
+  /** Called when an attached pack has turned out to be another than the index had. */
+  readonly onOther: (name: string) => Promise<unknown>;
   /** Called when a pack is no longer unread. */
   readonly onRead: () => void;
 }
 
 /**
- * Finds the packs in the bucket that the index does not describe, and stores their blobs again. They exist after a backup
+ * Reads the packs in the bucket that the index does not describe, and stores their blobs again. They exist after a backup
  * was restored, a response was lost, or a rebuild could not read them. Until then, none is deleted or overwritten.
  */
 export class UnreadPacks {
@@ -46,10 +55,6 @@ export class UnreadPacks {
   readonly #attempts = new BoundedMap<string, Attempts>(trackedMax, "oldest");
   /** When a search last compared each pack with its fingerprint. */
   readonly #identifiedMs = new BoundedMap<string, number>(trackedMax, "oldest");
-  readonly #listing = { lastMs: Number.NEGATIVE_INFINITY, dueMs: 0, failures: 0 };
-  #listingError: string | undefined;
-  /** Attached packs that the last listing lacked. Bound: the packs. */
-  #vanished: ReadonlySet<string> = new Set();
   #queue: Promise<unknown> = Promise.resolve();
 
   constructor(deps: UnreadDeps) {
@@ -61,47 +66,42 @@ export class UnreadPacks {
     const { index } = this.#deps;
     const isSettled = (name: string): boolean =>
       index.sizeOf(name) !== undefined && this.#attempts.has(name);
-    return this.#listingError === undefined && index.unread.every(isSettled);
+    return index.unread.every(isSettled);
   }
 
-  /** Damage to an attached pack is not reported here: its blobs become suspects. */
+  /** Damage to an attached pack that the index describes is not reported here: its blobs become suspects. */
   get problem(): string | undefined {
     const { index } = this.#deps;
     for (const name of index.unread) {
       const { gaps = 0, error } = this.#attempts.get(name) ?? {};
       if (error !== undefined) return `${name} may have files that this host lacks: ${error}`;
-      if (gaps >= gapsMax && index.sizeOf(name) === undefined)
+      const isDescribed = index.sizeOf(name) !== undefined && index.fingerprint(name) !== undefined;
+      if (gaps >= gapsMax && !isDescribed)
         return `${name} is damaged in the bucket, and may have files that this host lacks; if that lasts, delete the object`;
     }
-    return this.#listingError;
+    return undefined;
   }
 
   /** The time until {@link step} has work again, milliseconds. */
   get idleMs(): number {
     const dueMs = this.#deps.index.unread.reduce(
-      (earliest, name) => Math.min(earliest, this.#attempts.get(name)?.routineFromMs ?? 0),
-      this.#listing.dueMs,
+      (earliest, name) => Math.min(earliest, this.#dueMs(name, "routineFromMs")),
+      Number.POSITIVE_INFINITY,
     );
     return Math.max(0, dueMs - performance.now());
   }
 
-  /** Makes the next {@link step} list the packs. */
-  requestListing(): void {
-    this.#listing.dueMs = 0;
-  }
-
-  /** Lists the packs if that is due, and reads one. So uploads and evictions free the disk in between. */
+  /** Reads one pack, so that uploads and evictions free the disk in between. */
   async step(): Promise<void> {
-    if (performance.now() >= this.#listing.dueMs) await this.list().catch(() => undefined);
     const name = this.#deps.index.unread.find((one) => this.#isDue(one, "routineFromMs"));
     if (name !== undefined) await this.#read(name, "routineFromMs");
   }
 
   /** Looks for a small blob that the host misses. `pack` is its location, if it has one. Throws BucketError. */
   async search(pack: string | undefined, isForced: boolean): Promise<void> {
-    const { bucket, index } = this.#deps;
+    const { bucket, index, survey } = this.#deps;
     const sinceMs = performance.now() - searchPauseMs[isForced ? "forced" : "routine"];
-    if (this.#listing.lastMs < sinceMs) await this.list();
+    if (survey.lastMs < sinceMs) await survey.listPacks();
     if (pack !== undefined && (this.#identifiedMs.get(pack) ?? sinceMs) <= sinceMs) {
       this.#identifiedMs.set(pack, performance.now());
       const found = await identifyPack(bucket, pack, index.fingerprint(pack));
@@ -110,38 +110,16 @@ export class UnreadPacks {
     if (isForced) for (const name of index.unread) await this.#read(name, "forcedFromMs");
   }
 
-  /** Marks the packs as unread that the index lacks, or has with another size. Throws BucketError. */
-  async list(): Promise<void> {
-    const listing = this.#listing;
-    listing.lastMs = performance.now();
-    listing.dueMs = listing.lastMs + listEveryMs;
-    try {
-      await this.#compareWithListing();
-      [listing.failures, this.#listingError] = [0, undefined];
-    } catch (error) {
-      const pauseMs = Math.min(retry.listingMaxMs, retry.firstMs * 2 ** listing.failures++);
-      listing.dueMs = performance.now() + pauseMs;
-      this.#listingError = messageOf(error);
-      throw error;
-    }
-  }
-
-  async #compareWithListing(): Promise<void> {
-    const { bucket, index } = this.#deps;
-    const vanished = new Set<string>();
-    for (const [name, size] of index.entries("packs/")) if (size !== undefined) vanished.add(name);
-    for await (const { name, bytes } of bucket.list("packs/")) {
-      if (!isPackName(name) || !isBlobObjectName(name)) continue;
-      // A detached pack is identified before its deletion.
-      if (index.sizeOf(name) === bytes || index.isDetached(name)) vanished.delete(name);
-      else index.setUnread(name, true);
-    }
-    this.#vanished = vanished;
+  /** A damaged pack that its operator has deleted does not wait for its backoff. */
+  #dueMs(name: string, kind: "routineFromMs" | "forcedFromMs"): number {
+    const attempts = this.#attempts.get(name);
+    const isGone = this.#deps.survey.vanished.has(name) && attempts?.error === undefined;
+    return attempts?.[isGone ? "forcedFromMs" : kind] ?? 0;
   }
 
   #isDue(name: string, kind: "routineFromMs" | "forcedFromMs"): boolean {
     const { files, index, signal } = this.#deps;
-    const isPaused = performance.now() < (this.#attempts.get(name)?.[kind] ?? 0);
+    const isPaused = performance.now() < this.#dueMs(name, kind);
     return index.isUnread(name) && !isPaused && files.canAdopt && !signal.aborted;
   }
 
@@ -163,12 +141,13 @@ export class UnreadPacks {
       error = messageOf(cause);
     }
     const nowMs = performance.now();
-    const routineFromMs = nowMs + Math.min(retry.readingMaxMs, retry.firstMs * 2 ** count++);
+    const maxMs = error === undefined ? retry.gapMaxMs : retry.errorMaxMs;
+    const routineFromMs = nowMs + Math.min(maxMs, retry.firstMs * 2 ** count++);
     const forcedFromMs = nowMs + forcedPauseFactor * (nowMs - startedMs);
     this.#attempts.set(name, { count, gaps, routineFromMs, forcedFromMs, error });
   }
 
-  /** Stores the blobs of a pack, and releases it for deletion. Returns false if it stays unread, because of a gap. */
+  /** Stores the blobs of a pack, and releases an unattached one for deletion. Returns false if it stays unread, because of a gap. */
   async #takeOver(name: string, { isLastTry }: { readonly isLastTry: boolean }): Promise<boolean> {
     const { bucket, index, files } = this.#deps;
     const bytes = await listedSize(bucket, name);
@@ -177,17 +156,21 @@ export class UnreadPacks {
         throw new BucketError(bucket.where, `${name} exists, but the listing omits it`);
       return this.#finish(name);
     }
+    this.#deps.survey.vanished.delete(name);
     // The copies must not wait for the deletion of a pack that waits for them.
     await files.seal({ firstOpen: packNumber(index.unread.at(-1) ?? name) + 1 });
-    const wasAttached = index.sizeOf(name) !== undefined;
-    const isWhole = await bucket.unlessUnreadable(() => this.#adopt(name, bytes));
-    if (!isWhole && !(isLastTry && (await this.#isOwnAndUnneeded(name, bytes)))) return false;
-    const fingerprint = isWhole ? await fingerprintOfObject(bucket, name, bytes) : { bytes };
-    // An upload that began before the pack was marked has ended meanwhile.
-    if (!wasAttached && index.sizeOf(name) !== undefined) return this.#finish(name);
-    index.detach(name, { isDispensable: true });
-    index.setFingerprint(name, fingerprint);
-    return this.#finish(name);
+    const found = await bucket.unlessUnreadable(async () =>
+      (await this.#adopt(name, bytes)) ? fingerprintOfObject(bucket, name, bytes) : undefined,
+    );
+    if (!found && !(isLastTry && (await this.#isOwnAndUnneeded(name, bytes)))) return false;
+    const [before, isAttached] = [index.fingerprint(name), index.sizeOf(name) !== undefined];
+    // An attached pack is given up only by a compaction, or for an intact local file.
+    if (!isAttached) index.detach(name, { isDispensable: true });
+    index.setFingerprint(name, found ?? { bytes });
+    this.#finish(name);
+    if (isAttached && found && !(before && isSamePack(before, found)))
+      await this.#deps.onOther(name);
+    return true;
   }
 
   #finish(name: string): true {
@@ -198,7 +181,7 @@ export class UnreadPacks {
 
   /** Returns whether the blobs account for all bytes of the pack. */
   async #adopt(name: string, end: number): Promise<boolean> {
-    const { bucket, files, index } = this.#deps;
+    const { bucket, files, index, survey } = this.#deps;
     let explained = 0;
     async function* blobs(): AsyncGenerator<Uint8Array> {
       for await (const { bytes } of packedRecords(objectReader(bucket, name), { start: 0, end })) {
@@ -208,7 +191,8 @@ export class UnreadPacks {
     }
     await files.adopt(
       blobs(),
-      (pack) => this.#vanished.has(pack) || (index.isUnread(pack) && !!index.sizeOf(pack)),
+      (pack) =>
+        index.sizeOf(pack) !== undefined && (survey.vanished.has(pack) || index.isUnread(pack)),
     );
     return explained === end;
   }

@@ -11,7 +11,7 @@ import { ChangeWaiters } from "../../../src/app/host/register-server/change-wait
 import { GroupCommit } from "../../../src/app/host/register-server/group-commit.ts";
 import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
 import { RegisterService } from "../../../src/app/host/register-service/index.ts";
-import type { Digest } from "../../../src/core/base/index.ts";
+import { CodedError, type Digest } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";
 import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import {
@@ -23,6 +23,7 @@ import {
 import type { StateStore } from "../../../src/io/ports/index.ts";
 import { openStateStore } from "../../../src/io/storage/index.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
+import { until } from "../../support/until.ts";
 
 const nonce = "1".repeat(64) as Digest;
 /** No other host answers. */
@@ -146,6 +147,27 @@ describe("the register service of a host", () => {
       await replica.stop();
     }
   });
+
+  for (const loss of [{ isIntact: false }, { isDoubted: true }])
+    test(`after a refounding, a writer with ${Object.keys(loss)} set waits for no quorum`, async () => {
+      const next = nextOf(net.network);
+      Object.assign(next.parent?.at ?? {}, { refounded: { timeMs: 1, signers: [] } });
+      let nowMs = 0;
+      const replica = new RegisterReplica({
+        store: new SimStateStore(() => undefined),
+        verifier,
+        node: signer("node 0"),
+        transport: { ...unreachable, ask: () => Promise.reject(new CodedError("NOT_READY", "")) },
+        nowMs: () => nowMs,
+        mayWrite: () => true,
+      });
+      await replica.enter(next, { ...seatIn(next), ...loss, servedEpoch: 0 });
+      const isReady = (): boolean => {
+        nowMs += 400;
+        return replica.isReady;
+      };
+      await until(isReady, 30_000, "it serves what is left").finally(() => replica.stop());
+    });
 
   test("a writer that serves no registers does not tell the former writers to drop theirs", () => {
     const service = new RegisterService(openStateStore, { retryWhileFull: (write) => write() });

@@ -15,6 +15,7 @@ import {
 } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import type { Digest } from "../../../src/core/base/index.ts";
@@ -464,6 +465,34 @@ describe("mishaps with a bucket lose nothing", () => {
       await settled(store);
     });
     await during((store) => areReadable(store, all), { bucket: undefined });
+  });
+
+  test("a wrong size in listings loses no pack", async (t) => {
+    const all = await moved();
+    const entries = [...bucket.files.keys()].map((name) => ({ name, bytes: 0 }));
+    t.mock.method(bucket, "list", () => Readable.from(entries), { times: 6 });
+    await during(settled);
+    await during((store) => areReadable(store, all));
+  });
+
+  test("a file that arrives in the bucket after its erasure is deleted again", async () => {
+    const [large] = await moved();
+    const object = bucket.files.get(`large/${large}`) ?? assert.fail();
+    await during((store) => erase(store, large));
+    bucket.files.set(`large/${large}`, object);
+    await during(async (store) => {
+      store.erasure.refuse((digest) => digest === large);
+      await until(() => !bucket.files.has(`large/${large}`), 20_000, "it is deleted");
+    });
+  });
+
+  test("a migration keeps the cached bytes of a damaged object", async () => {
+    const [, damaged = assert.fail()] = await moved({ cacheBytes: 1e9 });
+    const size = (await stat(firstPack())).size;
+    await truncate(firstPack(), 12_288).then(() => truncate(firstPack(), size));
+    bucket.files.get("packs/00000000.log")?.fill(7, 100, 108);
+    await during(moveBack, { cacheBytes: 1e9 });
+    await during((store) => areReadable(store, [damaged]), { bucket: undefined });
   });
 
   test("a host that has left one bucket uses the next", async () => {

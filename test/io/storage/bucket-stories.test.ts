@@ -17,7 +17,7 @@ import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts
 import { PlainBucket } from "../../support/storage/plain-bucket.ts";
 import { until } from "../../support/until.ts";
 
-/** A versioned bucket that fails, loses responses, garbles reads and omits objects from listings, but destroys nothing. */
+/** A versioned bucket that fails, loses responses, garbles reads and listings, but destroys nothing. */
 class MoodyBucket extends PlainBucket {
   readonly oldVersions = new Map<string, Uint8Array[]>();
   isMoody = true;
@@ -76,7 +76,8 @@ class MoodyBucket extends PlainBucket {
 
   override async *list(): AsyncGenerator<{ name: string; bytes: number }> {
     for await (const entry of super.list())
-      if (entry.name === "owner" || !this.#happens(0.2)) yield entry;
+      if (entry.name === "owner" || !this.#happens(0.2))
+        yield this.#happens(0.05) ? { ...entry, bytes: this.#random.below(2) * 5009 } : entry;
   }
 
   override close(): void {

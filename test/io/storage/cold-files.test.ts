@@ -19,6 +19,7 @@ import {
   openBlobStore,
   openStateStore,
 } from "../../../src/io/storage/index.ts";
+import { Mismatches } from "../../../src/io/storage/object-comparison.ts";
 import { largePath } from "../../support/storage/large-files.ts";
 import { PlainBucket } from "../../support/storage/plain-bucket.ts";
 import { until } from "../../support/until.ts";
@@ -337,4 +338,15 @@ test("versions that cannot be erased are reported, and block no deletion", async
     await until(() => !isReported(), 20_000, "the versions are erased");
     assert.deepEqual(erased.sort(), digests.map(large).sort());
   });
+});
+
+test("a bucket that damages more uploads than are tracked is still reported", () => {
+  const mismatches = new Mismatches(() => true);
+  const names = Array.from({ length: 2000 }, (_, i) => `large/${i}`);
+  let compared = 0;
+  for (const name of [...names, ...names, ...names])
+    if (!mismatches.isPaused(name)) mismatches.record(name, ++compared < 0);
+  assert.equal(compared, 2 * 1024, "each is uploaded again once, and then waits");
+  mismatches.record("large/0", false);
+  assert.match(mismatches.problem ?? "", /keeps returning/);
 });

@@ -165,3 +165,18 @@ test("a delete marker reveals versioning to credentials that may not request its
   assert.equal(await bucket.versions?.areKept(), true);
   await assert.rejects(async () => bucket.versions?.removeOld("file"), /AccessDenied/);
 });
+
+test("a deletion that a proxy only acknowledges is repeated", async (t) => {
+  let deletions = 0;
+  const bucket = await bucketFor(t, ({ method }, response) => {
+    if (method === "DELETE") deletions++;
+    return response.writeHead(method === "HEAD" && deletions > 1 ? 404 : 200).end();
+  });
+  await bucket.remove("file");
+  assert.equal(deletions, 2);
+});
+
+test("an expired token does not mean that a bucket keeps no versions", async (t) => {
+  const bucket = await bucketFor(t, (_, response) => refuse(response, 400, "ExpiredToken"));
+  await assert.rejects(async () => bucket.versions?.areKept(), /ExpiredToken/);
+});

@@ -245,7 +245,7 @@ export class InventoryScan {
       if (offer === undefined || !remaining.delete(key)) continue;
       const isVouched = offers.isVouched({ ...offer, checksum: storedChecksum(stored) });
       this.#admit(offer, stored, isVouched);
-      if (!isVouched && ++verified % verificationsPerYield === 0) await pause(transport, 0, signal);
+      if (++verified % verificationsPerYield === 0) await pause(transport, 0, signal);
     }
   }
 

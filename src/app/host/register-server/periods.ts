@@ -122,7 +122,7 @@ export class Periods {
 
   /**
    * The epoch whose committee may have writes that this host missed while it stayed a writer: the last epoch whose
-   * successor gained a new writer, or lets fewer writers miss a write. `undefined` if there is none since
+   * successor was refounded, gained a new writer, or lets fewer writers miss a write. `undefined` if there is none since
    * {@link completeBefore}.
    */
   missedEpoch(network: Network): number | undefined {
@@ -131,7 +131,7 @@ export class Periods {
       if (previous?.group !== network.group) return undefined;
       const old = new Set(previous.writers.map(({ nodeKey }) => nodeKey));
       if (next.writers.some(({ nodeKey }) => !old.has(nodeKey))) return previous.epoch;
-      if (spareOf(next) < spareOf(previous) && !isRefounded(next)) return previous.epoch;
+      if (spareOf(next) < spareOf(previous) || isRefounded(next)) return previous.epoch;
       next = previous;
     }
     return undefined;
@@ -157,9 +157,10 @@ export class Periods {
 
   /**
    * Records that the host enters an epoch. If it skipped epochs in which it was a writer too, it must serve the
-   * registers of those as well. `isIntact`: the disk has lost nothing.
+   * registers of those as well. `lostEpoch` is the source of a recovery; `undefined` if the disk has lost nothing.
    */
-  enter(network: Network, isIntact: boolean): void {
+  enter(network: Network, lostEpoch: number | undefined): void {
+    const isIntact = lostEpoch === undefined;
     this.#runs = writerRuns(network, this.#self);
     const { epoch } = network;
     const isMember = this.#runs.at(-1)?.until === epoch;
@@ -173,7 +174,7 @@ export class Periods {
       ({ since, until }) => until > previous.entered && previous.periods.at(-1)?.since !== since,
     );
     const periods = newRuns.map(({ since }): WriterPeriod => {
-      if (!isIntact) return { since, sourceEpoch: epoch, isReady: false };
+      if (lostEpoch !== undefined) return { since, sourceEpoch: lostEpoch, isReady: false };
       // The first writers of the network start without registers.
       return { since, sourceEpoch: Math.max(0, since - 1), isReady: since === 0 };
     });

@@ -47,6 +47,8 @@ interface EntryOptions {
   readonly isIntact: boolean;
   /** The host has lost other data, so the store may be old too. It fetches before it serves. */
   readonly isDoubted?: boolean;
+  /** The last epoch in which a store of this host served clients, if that is known. */
+  readonly servedEpoch?: number | undefined;
   /** Called once the fetch has removed that doubt. */
   readonly onConfirmed?: () => Promise<void>;
   /** The protocol version of the epoch. Default: the newest. */
@@ -153,7 +155,15 @@ export class RegisterReplica {
    */
   async enter(
     network: Network,
-    { writer, isIntact, isDoubted = false, onConfirmed, rules, activate }: EntryOptions,
+    {
+      writer,
+      isIntact,
+      isDoubted = false,
+      servedEpoch,
+      onConfirmed,
+      rules,
+      activate,
+    }: EntryOptions,
   ): Promise<void> {
     this.#server = undefined;
     await this.#stopTransfers();
@@ -162,9 +172,12 @@ export class RegisterReplica {
     this.#network = network;
     this.#activate = activate;
     this.#enteredMs = this.#nowMs();
-    if (isDoubted || (this.#doubtedEpoch ?? 0) > network.epoch) this.#doubtedEpoch = network.epoch;
+    // If a refounding came since, no quorum may have what this host has lost.
+    const wasRefounded = servedEpoch !== undefined && isLostSince(network, servedEpoch);
+    const lostEpoch = wasRefounded ? servedEpoch : network.epoch;
+    if (isDoubted || (this.#doubtedEpoch ?? 0) > network.epoch) this.#doubtedEpoch = lostEpoch;
     await removeForgedTimestamps(this.#store, network, this.#periods.entered);
-    this.#periods.enter(network, isIntact);
+    this.#periods.enter(network, isIntact ? undefined : lostEpoch);
     this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
     await this.#groupCommit.sync();
     if (writer !== undefined) {
@@ -201,9 +214,9 @@ export class RegisterReplica {
       });
       if (!(await this.#transfer.run())) return;
       await this.#groupCommit.sync();
+      await onConfirmed?.();
       this.#transfer = undefined;
       this.#doubtedEpoch = undefined;
-      await onConfirmed?.();
     }
     const backfill = (sourceEpoch: number): Promise<boolean> => {
       this.#backfill = new RegisterTransfer({ ...options, sourceEpoch, wasMember: true });

@@ -72,33 +72,39 @@ export async function enterWithStore(
   retryWhileFull: (write: () => Promise<void>) => Promise<void>,
 ): Promise<void> {
   if (state === "lost") renewId(store);
+  // Earlier releases ran with read-only keys.
+  const warn = (err: unknown): void => log.warn({ err }, "cannot record the store of registers");
+  const recordServing = (): Promise<void> => place.recordServing(network.epoch).catch(warn);
+  const isDoubted =
+    writer !== undefined && state === "current" && (await place.keepDoubt(!isIntact));
+  if (writer !== undefined && state === "current" && !isDoubted) await recordServing();
   let activation: Promise<void> | undefined;
   const activate = (): Promise<void> => {
-    activation ??= retryWhileFull(() => place.makeCurrent(store)).catch((error: Error) => {
-      fatal(
-        new StorageError(
-          "STORAGE_WRITE_FAILED",
-          `cannot record the new store of registers; make the keys directory writable: ${error.message}`,
-          { cause: error },
-        ),
-      );
-      throw error;
-    });
+    activation ??= retryWhileFull(() => recordServing().then(() => place.makeCurrent(store))).catch(
+      (error: Error) => {
+        fatal(
+          new StorageError(
+            "STORAGE_WRITE_FAILED",
+            `cannot record the new store of registers; make the keys directory writable: ${error.message}`,
+            { cause: error },
+          ),
+        );
+        throw error;
+      },
+    );
     return activation;
   };
   await replica.enter(network, {
     writer,
     isIntact: state !== "lost",
-    isDoubted: writer !== undefined && state === "current" && (await place.keepDoubt(!isIntact)),
-    onConfirmed: () => place.clearDoubt().catch(() => undefined),
+    isDoubted,
+    servedEpoch: await place.servedEpoch(),
+    onConfirmed: () => recordServing().then(() => place.clearDoubt().catch(() => undefined)),
     rules: role.state,
     activate: writer !== undefined && state !== "current" ? activate : undefined,
   });
   if (!(await place.hasMarker())) await place.mark();
   if (writer === undefined || state !== "current") return;
   if ((await place.hasId()) && !(await place.hasConsent())) return;
-  // Earlier releases ran with read-only keys.
-  await place
-    .makeCurrent(store)
-    .catch((err: unknown) => log.warn({ err }, "cannot record the store of registers"));
+  await place.makeCurrent(store).catch(warn);
 }

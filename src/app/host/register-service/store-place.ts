@@ -20,6 +20,8 @@ export class StorePlace {
   readonly #marker: string;
   /** The id of the current store. It is beside the keys, since any part of the data may return. */
   readonly #idFile: string;
+  /** The last epoch in which a store served clients. It is beside the keys too. */
+  readonly #servedFile: string;
   /** The store may be an old copy. The file is among the data that were lost, so it is hidden if those return. */
   readonly #doubt: string;
   /** The operator's consent to continue with what this store has. */
@@ -34,6 +36,7 @@ export class StorePlace {
     this.#marker = join(dataDirectory, `registers-${name}`);
     this.#doubt = `${this.#marker}.doubted`;
     this.#idFile = join(keysDirectory, `registers-${name}`);
+    this.#servedFile = `${this.#idFile}.epoch`;
     this.#consent = join(this.directory, "lost");
   }
 
@@ -73,6 +76,17 @@ export class StorePlace {
   async isCurrent(store: StateStore): Promise<boolean> {
     const id = await unlessAbsent(this.#idFile, (path) => readFile(path));
     return equalBytes(id ?? firstId, idOf(store));
+  }
+
+  /** Returns `undefined` if no epoch is recorded, as with the keys of earlier releases. */
+  async servedEpoch(): Promise<number | undefined> {
+    const text = await unlessAbsent(this.#servedFile, (path) => readFile(path, "utf8"));
+    return /^\d{1,12}\n$/.test(text ?? "") ? Number(text) : undefined;
+  }
+
+  async recordServing(epoch: number): Promise<void> {
+    if (epoch > ((await this.servedEpoch()) ?? -1))
+      await replaceFile(this.#servedFile, `${epoch}\n`);
   }
 
   /** Call it before the store responds to a client. Until then, the previous store may return. */
