@@ -8,7 +8,7 @@ import type { OldVersions } from "./old-versions.ts";
 
 /** The pause between two surveys doubles, and begins anew after an erasure; milliseconds. */
 const pause = { firstMs: 15_000, maxMs: 3_600_000 };
-const retry = { firstMs: 500, maxMs: 60_000 };
+const retry = { firstMs: 500, maxMs: 15_000 };
 /** A pause is at least this multiple of the time that the listing of large files took, so a large bucket is listed rarely. */
 const pauseFactor = 100;
 const tickMs = 500;

@@ -11,6 +11,7 @@ import {
 } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { packedType, packName, packNumber } from "./blob-location.ts";
+import type { DiskBudget } from "./disk-budget.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
 import { localPath } from "./large-directory.ts";
 import { ignoreDataLoss, type LargeFiles, largeName } from "./large-files.ts";
@@ -29,7 +30,13 @@ export function packEndMark({ end }: FileRecordLog): [string, Uint8Array] {
 const adoptedBatchSize = 256;
 const sealAttemptsMax = 16;
 
+interface SmallBlob {
+  readonly digest: Digest;
+  readonly bytes: Uint8Array;
+}
+
 type Store = BlobStore & {
+  readonly space: DiskBudget;
   readonly erasure: { readonly knowsRefusals: boolean; refusal(digest: Digest): Error | undefined };
   expandRecipe(digest: Digest): Promise<void>;
 };
@@ -170,42 +177,54 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     blobs: AsyncIterable<Uint8Array>,
     isDoubtful: (pack: string) => boolean,
   ): Promise<void> {
-    let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
-    const flush = (): Promise<void> =>
-      this.#store.putSmall(batch).catch((error: unknown) => {
-        if (!hasCode(error, "TAKEN_DOWN")) throw error;
-      });
+    let batch: SmallBlob[] = [];
     for await (const bytes of blobs) {
       const digest = sha256(bytes);
-      if (this.#store.state(digest) === "withheld") await this.#adoptWithheld(digest, bytes);
-      else await this.#suspectUnlessSafe(digest, isDoubtful);
-      if ((this.#store.state(digest) ?? "suspect") !== "suspect") continue;
+      if (await this.#isSafe(digest, isDoubtful)) continue;
       if (batch.push({ digest, bytes }) < adoptedBatchSize) continue;
-      await flush();
+      await this.#storeAgain(batch);
       batch = [];
     }
-    await flush();
+    await this.#storeAgain(batch);
   }
 
-  /** Makes a stored blob a suspect unless it can be read, from a file that is not lost when it is evicted. */
-  async #suspectUnlessSafe(digest: Digest, isDoubtful: (pack: string) => boolean): Promise<void> {
+  /** Whether a blob can be read, from a file that is not lost when it is evicted. */
+  async #isSafe(digest: Digest, isDoubtful: (pack: string) => boolean): Promise<boolean> {
     const location = this.#index.get(digest);
-    if (location === undefined) return;
+    if (location === undefined) return false;
     const isAtRisk = location.kind === "packed" && isDoubtful(packName(location.position.segment));
-    if (isAtRisk || (await this.#store.readMany([digest]).next()).done === true)
-      this.#store.suspects.add({ digest, size: location.size });
+    return !(isAtRisk || (await this.#store.readMany([digest]).next()).done === true);
   }
 
-  async #adoptWithheld(digest: Digest, bytes: Uint8Array): Promise<void> {
-    const position = this.#packs.append(packedType, bytes);
+  async #storeAgain(blobs: readonly SmallBlob[]): Promise<void> {
+    const bytes = blobs.reduce((sum, blob) => sum + headBytes + blob.bytes.length, 0);
+    await this.#store.space.reserve({ bytes, hasPriority: false }, () => this.#move(blobs));
+    const missing = blobs.filter(({ digest }) => !this.#isKept(digest));
+    await this.#store.putSmall(missing).catch((error: unknown) => {
+      if (!hasCode(error, "TAKEN_DOWN")) throw error;
+    });
+  }
+
+  #isKept(digest: Digest): boolean {
+    return (this.#store.state(digest) ?? "suspect") !== "suspect";
+  }
+
+  /** Gives the stored and the withheld blobs a new copy. They keep their state, so none is unreadable meanwhile. */
+  async #move(blobs: readonly SmallBlob[]): Promise<void> {
+    const copies = blobs
+      .filter(({ digest }) => this.#isKept(digest))
+      .map(({ digest, bytes }) => {
+        const position = this.#packs.append(packedType, bytes);
+        return { digest, location: { kind: "packed", position, size: bytes.length } as const };
+      });
+    if (copies.length === 0) return;
     const mark = packEndMark(this.#packs);
     await this.#packs.sync();
     this.#index.set([], mark);
-    if (this.#index.lookup(digest)?.state === "withheld")
-      this.#index.put(digest, {
-        state: "withheld",
-        location: { kind: "packed", position, size: bytes.length },
-      });
+    for (const { digest, location } of copies) {
+      const state = this.#store.state(digest);
+      if (state !== undefined) this.#index.put(digest, { state, location });
+    }
   }
 
   /** Verifies a pack or a large blob, and expands a recipe (delta). */

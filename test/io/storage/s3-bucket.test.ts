@@ -78,7 +78,8 @@ test("requests are signed as Amazon demands, also with temporary keys", async ()
     else if (method === "DELETE") {
       objects.delete(path);
       response.writeHead(204).end();
-    } else {
+    } else if (method === "HEAD" && !objects.has(path)) response.writeHead(404).end();
+    else {
       const [, start = 0, end = ""] = /(\d+)-(\d+)/.exec(headers.range ?? "") ?? [];
       const bytes = objects.get(path) ?? Buffer.alloc(0);
       const part = end === "" ? bytes : bytes.subarray(Number(start), Number(end) + 1);

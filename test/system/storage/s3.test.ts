@@ -61,6 +61,7 @@ describe("a blob store with an S3 bucket", () => {
       await index.close();
       throw error;
     });
+    store.erasure.refuse(() => false);
     const used = async (): Promise<number> => {
       let bytes = 0;
       for (const place of ["packs", "large"])
@@ -79,7 +80,11 @@ describe("a blob store with an S3 bucket", () => {
         await index.close();
       },
       settle: () =>
-        until(() => store.cold?.report().isSettled === true, 60_000, "all content has moved"),
+        until(
+          () => store.cold?.report().isSettled === true,
+          60_000,
+          () => `all content has moved: ${JSON.stringify(store.cold?.report())}`,
+        ),
     };
   };
 
