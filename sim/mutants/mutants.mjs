@@ -277,8 +277,8 @@ export const mutants = [
   },
   {
     file: "app/host/store/host-store.js",
-    find: "await this.#writeGuard();\n        if (!this.#hasFailureMarker",
-    put: "if (!this.#hasFailureMarker",
+    find: "await this.#writeGuard();\n        // This host signs again",
+    put: "// This host signs again",
     says: "the guard is never written",
   },
   {

@@ -155,8 +155,26 @@ describe("simulated registers", () => {
     for (const host of lost) host.crash();
     world.begin([kept], 1, { isRefounded: true });
     world.firstKnownEpoch = 1;
+    // The survivor is slow, and the committee grows meanwhile.
+    world.heldUntilMs.set(`${kept.name} h1`, world.nowMs + 5000);
+    await world.run(2000);
+    world.begin([kept, ...world.hosts.slice(4, 7)], 1);
     for (let i = 0; i < 60; i++) await world.run(1000).then(() => world.removeTransferred());
     assert.equal(await textOf(world, world.client()), "acked");
+  });
+
+  test("a writer that missed a write has it after an epoch with the same members", async () => {
+    const world = new RegisterWorld(1);
+    await world.boot();
+    const members = world.membersOf(world.newest);
+    const [absent = assert.fail()] = members;
+    world.heldUntilMs.set(`client ${absent.name}`, 60_000);
+    await within(world, world.client().write("stable", Buffer.from("acked"), world.signer("p")));
+    const hasIt = (): boolean => new RegisterStore(absent.store).newest("stable") !== undefined;
+    assert.equal(hasIt(), false);
+    world.begin(members, 1);
+    await world.run(3000);
+    assert.deepEqual([absent.isCompleteIn(1), hasIt()], [true, true]);
   });
 
   test("retired writers cannot vouch for a forged record", async () => {

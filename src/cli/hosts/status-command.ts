@@ -125,22 +125,19 @@ const progressEveryMs = 5000;
 async function waitUntilReady(servers: readonly string[], timeoutMs: number): Promise<boolean> {
   const startMs = performance.now();
   let newest: number | undefined;
+  let firstHeights: readonly number[] | undefined;
   let lastReason: string = "";
   let nextProgressMs: number = startMs + progressEveryMs;
   for (;;) {
     const rows = await Promise.all(servers.map(statusRow));
-    const all = rows.map(({ status }) => status);
-    const height = Math.max(...all.map((status) => status?.height ?? 0));
+    const heights = rows.map(({ status }) => status?.height ?? 0);
+    const height = Math.max(...heights);
     // While updates are published, hosts reach each height at slightly different times.
     const targetHeight = newest ?? height;
-    if (
-      all.every(
-        (status) => status !== undefined && isReady(status) && status.height >= targetHeight,
-      )
-    )
-      return true;
+    firstHeights ??= heights;
+    const reason = whyNotReady(rows, { targetHeight, firstHeights });
+    if (reason === "") return true;
     if (performance.now() > startMs + timeoutMs) return false;
-    const reason = whyNotReady(rows, targetHeight);
     if (performance.now() > nextProgressMs && reason !== lastReason) {
       printStderr(`waiting for ${reason}`);
       [lastReason, nextProgressMs] = [reason, performance.now() + progressEveryMs];
@@ -151,13 +148,23 @@ async function waitUntilReady(servers: readonly string[], timeoutMs: number): Pr
 }
 
 /** Names the hosts that are not ready, each with the reason. */
-function whyNotReady(rows: readonly StatusRow[], height: number): string {
+function whyNotReady(
+  rows: readonly StatusRow[],
+  {
+    targetHeight,
+    firstHeights,
+  }: { readonly targetHeight: number; readonly firstHeights: readonly number[] },
+): string {
   return rows
-    .flatMap(({ server, status }) => {
+    .flatMap(({ server, status }, i) => {
       if (status === undefined) return [`${server} (no response)`];
       const { moniker, note: reason } = status;
       if (!isReady(status)) return [`${moniker} (${reason ?? "not signing"})`];
-      return status.height < height ? [`${moniker} (at height ${status.height})`] : [];
+      // All hosts may lack the content of the same height.
+      const isStuck = status.isBehind === true && status.height === firstHeights[i];
+      return isStuck || status.height < targetHeight
+        ? [`${moniker} (at height ${status.height})`]
+        : [];
     })
     .join(", ");
 }

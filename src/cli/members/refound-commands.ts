@@ -151,7 +151,7 @@ async function awaitNewWriters(network: Network): Promise<boolean> {
     if (!isOver && !isReady && responding >= network.quorum) continue;
     if (isOver && !isReady)
       printStderr(
-        "warning: not all new writers have the newest state yet, and they serve no later update until they do. Keep all remaining hosts running. If their heights do not rise (smalti status), add the host with the greatest height to [sync] from, and restart them",
+        "warning: not all new writers have the newest state yet, and they serve no later update until they do. Keep all remaining hosts running. If their heights do not rise (smalti status), add the remaining hosts to [sync] from, and restart them",
       );
     return signing.length >= network.quorum;
   }

@@ -48,7 +48,7 @@ export async function reviewDraft(
       "BAD_CHANGE",
       "this document is dated in the future, which would end embargoes early; check the clocks, and have it made again",
     );
-  const isBaseProven = await reviewBase(draft.value, context);
+  const baseClaims = await reviewBase(draft.value, context);
   const isNamed = files.length > 0 || options.keep !== undefined;
   const writers = isNamed
     ? await namedWriters(files, context)
@@ -69,7 +69,7 @@ export async function reviewDraft(
         ? []
         : ["that these are the right writers (to check them, pass their requests and --keep)"]),
       ...(await withheldOffers(writers, expected, context)),
-      ...(isBaseProven ? [] : [unprovenText(from)]),
+      ...baseClaims,
     ],
     context,
   );
@@ -124,15 +124,15 @@ async function confirmTrust(claims: readonly string[], { options }: SigningConte
   );
 }
 
-/** Returns false if no server reports any state. */
+/** Returns what the signer has to trust the author with. */
 async function reviewBase(
   draft: Parameters<typeof isOutdated>[0],
   { trust, options }: SigningContext,
-): Promise<boolean> {
+): Promise<readonly string[]> {
   const isLost = options.althoughAlive !== true;
   if (isLost) await refuseAlive({ trust, options });
   const newest = await newestBase(trust, options);
-  if (newest === undefined) return false;
+  if (newest === undefined) return [unprovenText(draft.from)];
   if (isLost && isOutdated(draft, newest))
     throw new CodedError(
       "REFOUNDED_EARLIER",
@@ -143,7 +143,12 @@ async function reviewBase(
       "WRONG_PROOF",
       "no server proves the state that this document names; list one that has it with --from URL...",
     );
-  return true;
+  const { size } = draft.from.certified.checkpoint;
+  return newest.certified.checkpoint.size > size
+    ? [
+        `that the network should continue from leaf ${size}, and lose the later updates that a server has`,
+      ]
+    : [];
 }
 
 /** Returns the writers of a draft, for a signer who did not name them, after checking what it can. */

@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { BoundedMap, type Digest, limits } from "../../core/base/index.ts";
+import { BoundedMap, type Digest, hasCode, limits } from "../../core/base/index.ts";
 import { diskSpace } from "../files/index.ts";
 import {
   BlobError,
@@ -28,7 +28,7 @@ const fileName = (digest: Digest, location: BlobLocation): string =>
   location.kind === "large" ? largeName(digest) : packName(location.position.segment);
 
 interface SuspectsDeps {
-  readonly store: Pick<BlobStore, "lend">;
+  readonly store: Pick<BlobStore, "lend" | "putSmall">;
   readonly directory: string;
   readonly index: BlobIndex;
   readonly large: LargeBlobs;
@@ -36,7 +36,7 @@ interface SuspectsDeps {
   readonly cold: ColdFiles | undefined;
   readonly erasure: FileBlobErasure;
   /** Reads and verifies a small blob. */
-  readonly readPacked: (digest: Digest, location: PackedLocation) => Promise<unknown>;
+  readonly readPacked: (digest: Digest, location: PackedLocation) => Promise<Uint8Array>;
 }
 
 /** The suspects of a blob store in files. */
@@ -190,12 +190,16 @@ export class FileBlobSuspects implements BlobSuspects {
   }
 
   async #recheckPacked(digest: Digest, location: PackedLocation): Promise<void> {
-    const { index, readPacked } = this.#deps;
+    const { index, cold, readPacked, store } = this.#deps;
     try {
-      await readPacked(digest, location);
-      if (this.#isSuspect(digest)) index.change(digest, "stored");
+      const bytes = await readPacked(digest, location);
+      if (!this.#isSuspect(digest)) return;
+      // The bytes may come from the cache, while those in the object are damaged.
+      if (cold?.cache.isUploaded(fileName(digest, location)))
+        await store.putSmall([{ digest, bytes }]);
+      else index.change(digest, "stored");
     } catch (error) {
-      if (!indicatesDamage(error)) throw error;
+      if (!indicatesDamage(error) && !hasCode(error, "TAKEN_DOWN")) throw error;
     }
   }
 

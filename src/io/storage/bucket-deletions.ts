@@ -3,10 +3,12 @@ import { isPackName } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import type { ImmutableFiles } from "./immutable-files.ts";
+import { localPath } from "./large-directory.ts";
 import type { OldVersions } from "./old-versions.ts";
-import { identifyPack } from "./pack-objects.ts";
+import { fingerprintOfFile, identifyPack, isSamePack } from "./pack-objects.ts";
 
 interface DeletionDeps {
+  readonly directory: string;
   readonly bucket: ClaimedBucket;
   readonly index: ColdIndex;
   readonly files: ImmutableFiles;
@@ -106,8 +108,19 @@ export class BucketDeletions {
     if (!index.isDetached(name) || index.isUnread(name)) return;
     const found = await identifyPack(bucket, name, index.fingerprint(name));
     if (found === "absent") return this.#forget(name);
-    if (found === "expected" && (await this.#isUnneeded(name))) return this.#delete(name);
+    const isUnneeded = async (): Promise<boolean> =>
+      (await this.#isUnneeded(name)) || this.#isOnDisk(name);
+    if (found === "expected" && (await isUnneeded())) return this.#delete(name);
     index.setUnread(name, true);
+  }
+
+  /** Whether a migration has restored a pack, perhaps before a restart. */
+  async #isOnDisk(name: string): Promise<boolean> {
+    const { directory, files, index } = this.#deps;
+    const [bytes, known] = [await files.localSize(name), index.fingerprint(name)];
+    if (index.target !== "disk" || known === undefined) return false;
+    const own = await fingerprintOfFile(localPath(directory, name), bytes);
+    return isSamePack(own, known) && files.isIntactLocally(name, bytes);
   }
 
   async #delete(name: string): Promise<void> {

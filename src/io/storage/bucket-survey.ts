@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { messageOf } from "../../core/base/index.ts";
+import { BoundedSet, messageOf } from "../../core/base/index.ts";
 import { isBlobObjectName, isPackName } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import type { ColdIndex } from "./cold-index.ts";
@@ -12,6 +12,7 @@ const retry = { firstMs: 500, maxMs: 15_000 };
 /** A pause is at least this multiple of the time that the listing of large files took, so a large bucket is listed rarely. */
 const pauseFactor = 100;
 const tickMs = 500;
+const missingMax = 1024;
 
 interface SurveyDeps {
   readonly bucket: ClaimedBucket;
@@ -20,6 +21,8 @@ interface SurveyDeps {
   readonly oldVersions: OldVersions;
   readonly signal: AbortSignal;
   readonly isWanted: () => boolean;
+  /** Replaces a missing object by the local file, and returns whether that is intact. */
+  readonly repair: (name: string) => Promise<boolean>;
   /** Called when there is something new to read, to move or to delete. */
   readonly onFound: () => void;
 }
@@ -37,15 +40,25 @@ export class BucketSurvey {
   lastMs: number = Number.NEGATIVE_INFINITY;
   /** The packs that the index has, and the last listing lacked. Bound: the packs. */
   vanished: Set<string> = new Set();
-  /** Why the last survey failed. */
-  problem: string | undefined;
+  #error: string | undefined;
+  /** Objects that are gone, and of which the disk has no copy. */
+  readonly #missing = new BoundedSet<string>(missingMax, "oldest");
 
   constructor(deps: SurveyDeps) {
     this.#deps = deps;
   }
 
   get isSettled(): boolean {
-    return !this.#deps.isWanted() || (this.#hasListed && this.problem === undefined);
+    return !this.#deps.isWanted() || (this.#hasListed && this.#error === undefined);
+  }
+
+  get problem(): string | undefined {
+    const { files, isWanted } = this.#deps;
+    if (!isWanted()) return undefined;
+    for (const name of this.#missing)
+      if (files.hasSuspect(name))
+        return `${name} is missing in the bucket, perhaps with other files; if no other host has them, publish them again; see: smalti fsck`;
+    return this.#error;
   }
 
   /** After an erasure: an object that holds the content may have been out of sight. */
@@ -69,16 +82,17 @@ export class BucketSurvey {
     next.pauseMs = Math.min(pause.maxMs, 2 * next.pauseMs);
     try {
       await this.listPacks();
+      for (const name of [...this.vanished]) await this.#checkUnlisted(name);
       const startedMs = performance.now();
       const includesLarge = startedMs >= next.largeMs;
       if (includesLarge) await this.listLarge();
       await this.listVersions(includesLarge ? "" : "packs/");
       if (includesLarge) next.largeMs = startedMs + pauseFactor * (performance.now() - startedMs);
-      [next.failures, this.problem, this.#hasListed] = [0, undefined, next.packsMs > 0];
+      [next.failures, this.#error, this.#hasListed] = [0, undefined, next.packsMs > 0];
     } catch (error) {
       next.packsMs =
         performance.now() + Math.min(retry.maxMs, retry.firstMs * 2 ** next.failures++);
-      this.problem = messageOf(error);
+      this.#error = messageOf(error);
     }
   }
 
@@ -107,11 +121,10 @@ export class BucketSurvey {
    * has unknown ones. Throws BucketError.
    */
   async listLarge(): Promise<boolean> {
-    const { bucket, files, index, onFound } = this.#deps;
+    const { files, index, onFound } = this.#deps;
     let hasUnknown = false;
-    for await (const { name, bytes } of bucket.list("large/")) {
-      const isKnown = index.sizeOf(name) !== undefined || index.isDetached(name);
-      if (isKnown || isPackName(name) || !isBlobObjectName(name)) continue;
+    for await (const { name, bytes } of this.#listedLarge()) {
+      if (index.sizeOf(name) !== undefined || index.isDetached(name)) continue;
       hasUnknown = true;
       if (!files.canAdopt || (index.target === "s3" && !files.isErased(name))) continue;
       files.expect(name, bytes);
@@ -119,6 +132,33 @@ export class BucketSurvey {
       onFound();
     }
     return hasUnknown;
+  }
+
+  /** Yields the large files in the bucket, and checks those that the listing skips. It has the order of the index. */
+  async *#listedLarge(): ReturnType<ClaimedBucket["list"]> {
+    const entries = this.#deps.index.entries("large/");
+    let [expected] = entries.next().value ?? [];
+    const checkUntil = async (listed: string): Promise<void> => {
+      for (; expected !== undefined && expected <= listed; [expected] = entries.next().value ?? [])
+        if (expected < listed) await this.#checkUnlisted(expected);
+    };
+    for await (const entry of this.#deps.bucket.list("large/")) {
+      if (isPackName(entry.name) || !isBlobObjectName(entry.name)) continue;
+      await checkUntil(entry.name);
+      yield entry;
+    }
+    await checkUntil("large0");
+  }
+
+  /** Has the content of an attached object uploaded or fetched again, if a read confirms that it is gone. */
+  async #checkUnlisted(name: string): Promise<void> {
+    const { bucket, files, index, repair } = this.#deps;
+    const size = index.sizeOf(name);
+    if (size === undefined || (this.#missing.has(name) && files.hasSuspect(name))) return;
+    const isGone = await bucket.unlessUnreadable(async () => !(await bucket.get(name, 0, 1)));
+    if (isGone !== true || (await repair(name)) || index.sizeOf(name) !== size) return;
+    await files.findSuspects(name, size);
+    this.#missing.add(name);
   }
 
   /** Runs {@link OldVersions.survey}. */

@@ -34,6 +34,8 @@ export class ClaimedBucket implements Bucket {
   #checking: Promise<boolean> | undefined;
   #claiming: Promise<void> | undefined;
   #isListed = false;
+  /** A check that runs beside the release must not record the claim again. */
+  #isReleased = false;
 
   constructor(
     bucket: Bucket,
@@ -64,6 +66,7 @@ export class ClaimedBucket implements Bucket {
   /** Ensures that the bucket names this owner. Throws BucketError. */
   async claim(): Promise<void> {
     if (this.#ownership === "ours") return;
+    this.#isReleased = false;
     this.#claiming ??= this.#claimNow().finally(() => {
       this.#claiming = undefined;
     });
@@ -71,6 +74,8 @@ export class ClaimedBucket implements Bucket {
   }
 
   async #claimNow(): Promise<void> {
+    // A check in progress may have begun before the release was taken back.
+    await this.#checking?.catch(() => undefined);
     if (await this.#checkOwner()) return;
     const path = await this.#writeTemporaryClaim();
     const bytes = Buffer.byteLength(this.#owner);
@@ -86,9 +91,9 @@ export class ClaimedBucket implements Bucket {
   async release(): Promise<void> {
     if (!this.isClaimed) return;
     await this.#checkOwner();
+    [this.#isReleased, this.#ownership] = [true, undefined];
     await rm(claimPath(this.#directory));
     await syncDirectory(this.#directory);
-    this.#ownership = undefined;
     await this.#bucket.remove(ownerName).catch(() => undefined);
   }
 
@@ -119,11 +124,12 @@ export class ClaimedBucket implements Bucket {
         this.where,
         `the object ${ownerName} does not name this host: give each host a prefix of its own; to take over from a host that is gone, delete that object`,
       );
-    if (owner !== undefined && !existsSync(path)) {
+    const isOurs = owner !== undefined && !this.#isReleased;
+    if (isOurs && !existsSync(path)) {
       await rename(await this.#writeTemporaryClaim(), path);
       await syncDirectory(this.#directory);
     }
-    this.#ownership = owner === undefined ? "free" : "ours";
+    this.#ownership = isOurs ? "ours" : "free";
     return owner !== undefined;
   }
 

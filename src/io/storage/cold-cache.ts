@@ -8,7 +8,7 @@ import type { BlobVolumes } from "./blob-volumes.ts";
 import { type BucketReads, rangeBytes } from "./bucket-reads.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
-import { compareWithObject, Mismatches, withLocalBlocks } from "./object-comparison.ts";
+import { compareWithObject, keepingLocalBytes, Mismatches } from "./object-comparison.ts";
 import { ReadAhead } from "./read-ahead.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
@@ -21,6 +21,11 @@ const trackedFilesMax = 4096;
 const readAheadBytesMax = 64 * 1024 * 1024;
 
 type Range = Readonly<Record<"start" | "end", number>>;
+
+interface Part {
+  readonly bytes: Uint8Array;
+  readonly offset: number;
+}
 
 interface ColdCacheDeps {
   readonly directory: string;
@@ -130,10 +135,10 @@ export class ColdCache {
    */
   async restoreAll(name: string, size: number, what: "holes" | "all"): Promise<boolean> {
     let offset = 0;
-    for await (const remote of this.#deps.reads.stream(name, size)) {
-      const bytes =
-        what === "all" ? remote : await withLocalBlocks(this.#path(name), remote, offset);
-      if (this.#deps.signal.aborted || !(await this.#write(name, bytes, offset))) return false;
+    const failed = what === "all" ? { start: 0, end: size } : undefined;
+    for await (const bytes of this.#deps.reads.stream(name, size)) {
+      if (this.#deps.signal.aborted || !(await this.#write(name, { bytes, offset }, failed)))
+        return false;
       offset += bytes.length;
     }
     return offset === size;
@@ -186,13 +191,13 @@ export class ColdCache {
   ): Promise<T | undefined> {
     // The rest of a whole file may be its only good copy, so only the damaged range is replaced.
     const isWhole = !this.#evicted.has(name) && (await this.#isWhole(name));
-    if (isWhole) return (await this.#fill(name, range.start, range.end)) ? read() : undefined;
+    if (isWhole) return (await this.#fill(name, range, range)) ? read() : undefined;
     const wasInFlight = this.#unitsOf(name, range).some((unit) => this.#restoring.has(unit));
-    if (!(await this.#restore(name, range))) return undefined;
+    if (!(await this.#restore(name, range, range))) return undefined;
     const result = await read();
     // An eviction may have taken bytes that were requested for another read.
     if (result || !wasInFlight) return result;
-    return (await this.#restore(name, range)) ? read() : undefined;
+    return (await this.#restore(name, range, range)) ? read() : undefined;
   }
 
   async #isWhole(name: string): Promise<boolean> {
@@ -213,7 +218,7 @@ export class ColdCache {
   }
 
   /** Requests the units of a range, unless all are in flight. */
-  async #restore(name: string, { start, end }: Range): Promise<boolean> {
+  async #restore(name: string, { start, end }: Range, failed?: Range): Promise<boolean> {
     const size = this.#deps.index.sizeOf(name);
     if (size === undefined) return false;
     this.#touch(name);
@@ -222,7 +227,7 @@ export class ColdCache {
     if (inFlight.length === units.length) return (await Promise.all(inFlight)).every(Boolean);
     const from = start - (start % restoreUnitBytes);
     const to = Math.min(size, Math.ceil(end / restoreUnitBytes) * restoreUnitBytes);
-    const restoring = this.#fill(name, from, to).finally(() => {
+    const restoring = this.#fill(name, { start: from, end: to }, failed).finally(() => {
       for (const unit of units)
         if (this.#restoring.get(unit) === restoring) this.#restoring.delete(unit);
     });
@@ -235,15 +240,16 @@ export class ColdCache {
     return this.#deps.reads.stream(name, this.#deps.index.sizeOf(name) ?? 0);
   }
 
-  async #fill(name: string, from: number, to: number): Promise<boolean> {
-    const bytes = from < to ? await this.#deps.reads.get(name, from, to) : undefined;
-    return bytes !== undefined && this.#write(name, bytes, from);
+  async #fill(name: string, { start, end }: Range, failed: Range | undefined): Promise<boolean> {
+    const bytes = start < end ? await this.#deps.reads.get(name, start, end) : undefined;
+    return bytes !== undefined && this.#write(name, { bytes, offset: start }, failed);
   }
 
-  async #write(name: string, bytes: Uint8Array, from: number): Promise<boolean> {
+  /** Fills the holes in a part of a file, and replaces the range that has `failed` its check. */
+  async #write(name: string, part: Part, failed: Range | undefined): Promise<boolean> {
     // The file counts as used from now on, so that it is not evicted before the bytes are read.
     this.#touch(name);
-    return this.#change(name, () => this.#writeNow(name, bytes, from));
+    return this.#change(name, () => this.#writeNow(name, part, failed));
   }
 
   /** The gate for changing the bytes of a file. `work` must check that the file is still in the bucket. */
@@ -278,7 +284,8 @@ export class ColdCache {
     return isValid;
   }
 
-  async #writeNow(name: string, bytes: Uint8Array, from: number): Promise<boolean> {
+  async #writeNow(name: string, part: Part, failed: Range | undefined): Promise<boolean> {
+    const { bytes, offset } = part;
     const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
     // The log and the state keep the other half.
     if (freeBytes - bytes.length < reserveBytes / 2)
@@ -288,7 +295,7 @@ export class ColdCache {
     if (!(await this.createHole(name))) return false;
     const file = await open(this.#path(name), "r+");
     try {
-      await writeFully(file, [bytes], from);
+      await writeFully(file, [await keepingLocalBytes(file, part, failed)], offset);
     } finally {
       await file.close();
     }

@@ -120,6 +120,7 @@ export class ColdFiles {
     const survey = new BucketSurvey({
       ...parts,
       isWanted: () => this.#mayHaveContent,
+      repair: (name) => this.repairObject(name),
       onFound: () => this.#requestDeletions(false),
     });
     const unread = new UnreadPacks({
@@ -178,12 +179,7 @@ export class ColdFiles {
 
   get #leftovers(): string | undefined {
     const { unread, deletions, survey } = this.#workers ?? {};
-    return (
-      unread?.problem ??
-      deletions?.problem ??
-      (this.#mayHaveContent ? survey?.problem : undefined) ??
-      this.#oldVersions.problem
-    );
+    return unread?.problem ?? deletions?.problem ?? survey?.problem ?? this.#oldVersions.problem;
   }
 
   get #lateErasure(): string | undefined {
@@ -272,9 +268,9 @@ export class ColdFiles {
   /** Attaches the object of a large file that the host needs and cannot read, if there is one. Throws BucketError. */
   async discover(name: string, size: number): Promise<void> {
     const isWanted = (): boolean =>
-      !this.cache.isUploaded(name) && !this.#index.isDispensable(name);
+      this.#index.sizeOf(name) !== size && !this.#index.isDispensable(name);
     if (!this.#mayHaveContent || size === 0 || !isWanted()) return;
-    if ((await this.#bucket.get(name, size - 1, size))?.length !== 1) return;
+    if ((await this.#bucket.get(name, size - 1, size + 1))?.length !== 1) return;
     if (!isWanted() || this.#workers?.files.has(name) !== true) return;
     this.#index.attach(name, size);
     await this.cache.createHole(name);

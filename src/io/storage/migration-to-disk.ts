@@ -23,6 +23,11 @@ interface MigrationParts {
   readonly signal: AbortSignal;
 }
 
+interface SizedFile {
+  readonly name: string;
+  readonly size: number;
+}
+
 interface MigrationEvents {
   /** Attaches the object of a large file, if there is one. */
   discover(name: string, size: number): Promise<void>;
@@ -62,11 +67,12 @@ export class MigrationToDisk {
     this.remaining = index.totals.files;
     const lost = { count: 0, first: "" };
     for (const [name, size] of index.entries()) {
-      if (size === undefined) continue;
       if (index.target !== "disk" || signal.aborted) return;
-      if (!(await this.#restore(files, { name, size }, events)) && lost.count++ === 0)
-        lost.first = name;
-      this.remaining--;
+      const isMoved =
+        size === undefined
+          ? index.isDispensable(name) || !files.has(name)
+          : await this.#restore(files, { name, size }, events).finally(() => this.remaining--);
+      if (!isMoved && lost.count++ === 0) lost.first = name;
     }
     if (lost.count === 0) return cache.measure();
     const others = lost.count === 1 ? "" : `, and so are ${lost.count - 1} more`;
@@ -76,15 +82,25 @@ export class MigrationToDisk {
 
   /** A detached object of a large file waits for an upload, or is the only copy after a backup was restored. */
   async #settleDetached(files: ImmutableFiles, events: MigrationEvents): Promise<void> {
-    const { bucket, index } = this.#parts;
+    const { index } = this.#parts;
     for (const [name] of index.entries()) {
       if (!index.isDetached(name) || index.isDispensable(name) || isPackName(name)) continue;
       const size = await files.localSize(name);
       if (size > 0) files.expect(name, size);
       if (!files.has(name)) continue;
       if (await files.isIntactLocally(name, size)) events.onRestored(name);
-      else await events.discover(name, (await listedSize(bucket, name)) ?? size);
+      else await this.#attach(files, { name, size }, events);
     }
+  }
+
+  async #attach(
+    files: ImmutableFiles,
+    { name, size }: SizedFile,
+    events: MigrationEvents,
+  ): Promise<void> {
+    const { bucket, index } = this.#parts;
+    await events.discover(name, (await listedSize(bucket, name)) ?? size);
+    if (index.isDetached(name)) await files.findSuspects(name, size);
   }
 
   /**
@@ -93,7 +109,7 @@ export class MigrationToDisk {
    */
   async #restore(
     files: ImmutableFiles,
-    { name, size }: { readonly name: string; readonly size: number },
+    { name, size }: SizedFile,
     events: MigrationEvents,
   ): Promise<boolean> {
     const { bucket, cache, directory, reads, signal, volumes } = this.#parts;

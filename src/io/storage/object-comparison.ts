@@ -1,6 +1,5 @@
 import type { Stats } from "node:fs";
-import { open } from "node:fs/promises";
-import { unlessAbsent } from "../files/index.ts";
+import { type FileHandle, open } from "node:fs/promises";
 import { type BucketReads, rangeBytes } from "./bucket-reads.ts";
 
 /** Holes begin and end at multiples of this, since restored ranges do. */
@@ -55,19 +54,25 @@ function matchesExceptHoles(own: Buffer, remote: Uint8Array): boolean {
   return true;
 }
 
-/** Returns bytes of an object, with the blocks of the local file in their place wherever that has no hole. */
-export async function withLocalBlocks(
-  path: string,
-  remote: Uint8Array,
-  offset: number,
+/**
+ * Returns bytes of an object that are to be written at an offset of a file, with the file's own in their place wherever it
+ * has no hole. Those may be the only good copy. Only the range that `failed` its check is replaced.
+ */
+export async function keepingLocalBytes(
+  file: FileHandle,
+  { bytes, offset }: { readonly bytes: Uint8Array; readonly offset: number },
+  failed: Readonly<Record<"start" | "end", number>> = { start: 0, end: 0 },
 ): Promise<Uint8Array> {
-  const own = Buffer.alloc(remote.length);
-  const file = await unlessAbsent(path, () => open(path, "r"));
-  await file?.read(own, 0, own.length, offset).finally(() => file.close());
-  for (let start = 0; start < own.length; start += blockBytes) {
-    const block = own.subarray(start, start + blockBytes);
-    if (isHole(block)) block.set(remote.subarray(start, start + blockBytes));
+  const own = Buffer.allocUnsafe(bytes.length);
+  own.fill(0, (await file.read(own, 0, own.length, offset)).bytesRead);
+  if (own[0] === 0 && own.compare(own, 1, own.length, 0, own.length - 1) === 0) return bytes;
+  // Holes are aligned in the file.
+  for (let start = -(offset % blockBytes); start < own.length; start += blockBytes) {
+    const [from, to] = [Math.max(0, start), start + blockBytes];
+    if (isHole(own.subarray(from, to))) own.set(bytes.subarray(from, to), from);
   }
+  const from = Math.min(own.length, Math.max(0, failed.start - offset));
+  own.set(bytes.subarray(from, Math.max(from, failed.end - offset)), from);
   return own;
 }
 

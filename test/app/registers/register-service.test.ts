@@ -32,7 +32,8 @@ const unreachable: RegisterTransport = {
   ask: () => Promise.reject(new Error("no answer")),
   advance: () => Promise.resolve(false),
   later: (ms, run) => {
-    const timer = setTimeout(run, ms);
+    // A replica keeps asking the others, also after its test.
+    const timer = setTimeout(run, ms).unref();
     return () => clearTimeout(timer);
   },
   nonce: () => nonce,
@@ -199,7 +200,7 @@ describe("the register service of a host", () => {
   });
 
   for (const [sizes, expected] of [
-    [[7, 7], { isServing: true, isComplete: true }],
+    [[7, 7], { isServing: true, isComplete: false }],
     [[7, 4], { isServing: false, isComplete: false }],
     [[7, 4, 4], { isServing: false, isComplete: false }],
     [[4, 1], { isServing: false, isComplete: false }],

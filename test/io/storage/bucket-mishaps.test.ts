@@ -237,7 +237,7 @@ describe("mishaps with a bucket lose nothing", () => {
     bucket.files.delete("packs/00000000.log");
     await during(async (store) => {
       (store.cold ?? assert.fail("a bucket")).target = "disk";
-      assert.match(await troubleOf(store), /00000000.log is missing .* fsck --repair/);
+      assert.match(await troubleOf(store), /00000000.log is missing .* fsck/);
       const suspects = all.filter((digest) => store.state(digest) === "suspect");
       assert.equal(suspects.length, 2);
       await store.remove(suspects);
@@ -359,7 +359,9 @@ describe("mishaps with a bucket lose nothing", () => {
     bucket.files.delete(`large/${digest}`);
     await during(settled);
     bucket.files.set(`large/${digest}`, object);
-    await during(settled);
+    await during((store) =>
+      store.suspects.recheck(digest, { isForced: true }).then(() => settled(store)),
+    );
     await during((store) => areReadable(store, [digest]));
   });
 
@@ -493,6 +495,30 @@ describe("mishaps with a bucket lose nothing", () => {
     bucket.files.get("packs/00000000.log")?.fill(7, 100, 108);
     await during(moveBack, { cacheBytes: 1e9 });
     await during((store) => areReadable(store, [damaged]), { bucket: undefined });
+  });
+
+  test("objects that have vanished are reported before anybody reads them", async () => {
+    const all = await moved();
+    for (const name of bucket.content) bucket.files.delete(name);
+    await during(async (store) => {
+      await settled(store);
+      assert.match(await troubleOf(store), /is missing in the bucket/);
+      assert.equal(all.filter((digest) => store.state(digest) === "suspect").length, 5);
+    });
+  });
+
+  test("the cached copy of a small file outlives the damage to its object", async () => {
+    const [, damaged = assert.fail(), neighbour = assert.fail()] = await moved(noEviction);
+    const size = (await stat(firstPack())).size;
+    await truncate(firstPack(), 12_288).then(() => truncate(firstPack(), size));
+    bucket.files.get("packs/00000000.log")?.fill(7, 100, 108);
+    await during(async (store) => {
+      await areReadable(store, [neighbour]);
+      store.suspects.add({ digest: damaged, size: 9000 });
+      assert.ok(await store.suspects.recheck(damaged));
+    }, noEviction);
+    await truncate(firstPack(), 0).then(() => truncate(firstPack(), size));
+    await during((store) => areReadable(store, [damaged]));
   });
 
   test("a host that has left one bucket uses the next", async () => {

@@ -226,8 +226,10 @@ class Story {
     this.#bucket.isMoody = false;
     await this.#restart(false);
     const isWhole = async (): Promise<boolean> => {
-      for (const digest of this.#kept.keys()) {
+      for (const [digest, { length: size }] of this.#kept) {
         await this.#store.read(digest).catch(() => undefined);
+        // The repair takes the size from the tree.
+        if (!this.#store.has(digest)) this.#store.suspects.add({ digest, size });
         if (!(await this.#store.suspects.recheck(digest, { isForced: true }))) return false;
       }
       return true;

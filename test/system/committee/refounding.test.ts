@@ -1,6 +1,6 @@
 // Tier: ci
 import assert from "node:assert/strict";
-import { appendFile, readFile, rm } from "node:fs/promises";
+import { appendFile, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { joinerOf } from "../../support/hosts/joiner.ts";
@@ -284,3 +284,34 @@ test(
     assert.equal((await anew.host.status()).isSigning, true);
   },
 );
+
+test("a new sole writer whose source lacks a tree stays behind, and the commands say so", async (t) => {
+  const net = await startNet({ writers: 1, readers: 1 });
+  t.after(() => net.stop());
+  const [writer, reader] = [net.host("w0"), net.host("r0")];
+  await reader.end("SIGTERM");
+  const config = join(reader.host.home, "config", "config.toml");
+  const settings = (await readFile(config, "utf8")).split("[mirror]\n");
+  await writeFile(config, `${settings[0]}\n[mirror]\ntrees = ["a"]\n${settings[1] ?? ""}`);
+  await reader.start();
+  for (const tree of ["a", "b"]) await publishFiles(net, tree, { f: `in ${tree}` });
+  await until(async () => (await reader.status()).height === 2, 20_000, "the reader has its tree");
+  await writer.end("SIGKILL");
+  const { host, request } = await joinerOf(net, "n0", { from: reader.http });
+  t.after(() => host.end("SIGKILL"));
+  await host.start();
+  const signing = ["--sign-with", net.testnet.administratorKey];
+  const out = ["--out", join(net.directory, "partial.refounding")];
+  const said = await net.run(
+    "epoch",
+    "refound",
+    request,
+    ...signing,
+    ...out,
+    "--from",
+    reader.http,
+  );
+  assert.match(said.stderr, /not all new writers have the newest state/);
+  const { height, isBehind } = await host.status();
+  assert.deepEqual({ height, isBehind }, { height: 1, isBehind: true });
+});

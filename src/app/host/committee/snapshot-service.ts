@@ -1,4 +1,11 @@
-import { type Digest, fail, ok, type PublicKey, type Result } from "../../../core/base/index.ts";
+import {
+  Backoff,
+  type Digest,
+  fail,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { encodeTransferred, messageKinds } from "../../../core/mirror/index.ts";
@@ -21,6 +28,8 @@ import type { Log } from "../telemetry/index.ts";
 
 /** Interval at which a host checks whether a quorum has named its snapshot, milliseconds. */
 const pollEveryMs = 2000;
+/** The first interval, which doubles. A writer usually has the registers a moment after its snapshot. */
+const firstPollMs = 125;
 
 interface SnapshotDeps {
   readonly network: Network;
@@ -43,6 +52,7 @@ interface SnapshotDeps {
 /** Creates a snapshot of the replicated state when an epoch begins, and offers it to hosts that are far behind. */
 export class SnapshotService implements Service {
   readonly #deps: SnapshotDeps;
+  readonly #backoff = new Backoff({ firstMs: firstPollMs, maxMs: pollEveryMs });
   #isStopped = false;
   #endPause: () => void = () => undefined;
   #running: Promise<void> = Promise.resolve();
@@ -71,7 +81,7 @@ export class SnapshotService implements Service {
   #pause(): Promise<void> {
     return new Promise((resolve) => {
       if (this.#isStopped) return resolve();
-      const cancel = this.#deps.clock.after(pollEveryMs, resolve);
+      const cancel = this.#deps.clock.after(this.#backoff.next(), resolve);
       this.#endPause = () => {
         cancel();
         resolve();

@@ -175,7 +175,12 @@ export function openEpochStorage(
     decryptedContent: (update) => decryptor.whenDecrypted(update),
     settings: config,
     sources: writers,
-    isSoleWriter: others.length === 0,
+    // A new one has accepted nothing, and waits for the content of the writers before it.
+    isSoleWriter:
+      others.length === 0 &&
+      (options.newest.parent?.network ?? options.newest).writers.some(
+        ({ nodeKey }) => nodeKey === host.nodeKey.publicKey,
+      ),
     store,
     archive,
     fetcher,

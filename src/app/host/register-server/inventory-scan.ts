@@ -1,6 +1,6 @@
-import { CodedError, codeOf, limits } from "../../../core/base/index.ts";
+import { Backoff, CodedError, codeOf, limits } from "../../../core/base/index.ts";
 import { read } from "../../../core/codec/index.ts";
-import type { Network } from "../../../core/committee/index.ts";
+import { type Network, refoundingsOf } from "../../../core/committee/index.ts";
 import {
   admitTransferred,
   coversEntry,
@@ -26,7 +26,8 @@ import { type InventoryOffer, isPastRecord, type Offers } from "./offers.ts";
 const timeout = { firstMs: 20_000, maxMs: 160_000 };
 /** A scan waits for another one's fetch for this multiple of the time that its own last request took, plus `extraMs`. */
 const patience = { factor: 2, extraMs: 20 };
-const retryMs = 500;
+/** Backoff after an unproductive request. When an epoch begins, the other members are only a moment behind. */
+const retry = { firstMs: 50, maxMs: 500 };
 /** Certificates verified before the scan yields to the event loop. */
 const verificationsPerYield = 32;
 
@@ -86,18 +87,28 @@ export class InventoryScan {
   }
 
   get #cursorKey(): string {
-    return `${scanCursors.start}${this.#context.committee.epoch}/${this.#member}`;
+    const { committee, trust } = this.#context;
+    // A member may receive more between two refoundings.
+    return `${scanCursors.start}${refoundingsOf(trust.network).length}/${committee.epoch}/${this.#member}`;
+  }
+
+  /** Call it when the transfer is complete, so that a later one begins anew. */
+  forgetCursor(): void {
+    const { commit, view } = this.#context;
+    if (view.get(this.#cursorKey) !== undefined)
+      commit.writeTransferred(new Map([[this.#cursorKey, undefined]]));
   }
 
   async run(): Promise<void> {
     const { transport, signal } = this.#context;
+    const backoff = new Backoff(retry);
     while (!signal.aborted && this.reached !== registerKeys.end) {
       const isProductive = await this.#scanPage().catch((error: unknown) => {
         // The member is not ready, keeps nothing of that epoch any more, or is faulty. The scan retries.
         if (refusalCodes.includes(codeOf(error))) this.lastResponseMs = this.#context.nowMs();
         return false;
       });
-      if (!isProductive) await pause(transport, retryMs, signal);
+      if (!isProductive) await pause(transport, backoff.next(), signal);
     }
   }
 
@@ -109,7 +120,7 @@ export class InventoryScan {
     if (!(await this.#fetchMissing(offers))) return false;
     const { commit, isTimed } = this.#context;
     // The last page is read again, so that a member that has gone does not count as finished.
-    if (isTimed && until !== undefined)
+    if (isTimed && until !== undefined && !this.#context.signal.aborted)
       commit.writeTransferred(new Map([[this.#cursorKey, Buffer.from(until)]]));
     await commit.sync();
     this.reached = until ?? registerKeys.end;

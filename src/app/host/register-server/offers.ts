@@ -40,7 +40,15 @@ export class Offers {
     const id = offerKey(entry);
     const existing = this.#young.get(id) ?? this.#old.get(id);
     if (existing !== undefined) {
+      const wasVouched = existing.members.size > this.#f;
       existing.members.add(member);
+      // A proposal that was dropped for its key's lack of permission is now admitted.
+      if (
+        !wasVouched &&
+        existing.members.size > this.#f &&
+        entry.key.startsWith(registerKeys.start)
+      )
+        existing.isStored = hasSameOrLater(this.#store, entry);
       return existing;
     }
     if (this.#young.size >= offersPerGeneration) {

@@ -121,20 +121,20 @@ export class Periods {
   }
 
   /**
-   * The epoch whose committee may have writes that this host missed while it stayed a writer: the last epoch whose
-   * successor was refounded, gained a new writer, or lets fewer writers miss a write. `undefined` if there is none since
-   * {@link completeBefore}.
+   * The epoch whose committee may have writes that this host missed while it stayed a writer. That holds even if the
+   * members are the same: one may have been faulty then, and another may be now. `undefined` if it has fetched them.
    */
-  missedEpoch(network: Network): number | undefined {
-    for (let next = network; next.epoch > this.completeBefore; ) {
-      const previous = next.parent?.network;
-      if (previous?.group !== network.group) return undefined;
-      const old = new Set(previous.writers.map(({ nodeKey }) => nodeKey));
-      if (next.writers.some(({ nodeKey }) => !old.has(nodeKey))) return previous.epoch;
-      if (spareOf(next) < spareOf(previous) || isRefounded(next)) return previous.epoch;
-      next = previous;
-    }
-    return undefined;
+  missedEpoch({ epoch }: Network): number | undefined {
+    return epoch > this.completeBefore ? epoch - 1 : undefined;
+  }
+
+  /** The last refounded epoch up to `until` that kept this host, if it has not collected from the survivors since. */
+  uncollectedEpoch(network: Network, until: number): number | undefined {
+    const isUncollected = ({ epoch }: { readonly epoch: number }): boolean =>
+      epoch > this.completeBefore &&
+      epoch <= until &&
+      (this.covering(epoch)?.since ?? epoch) < epoch;
+    return refoundingsOf(network).findLast(isUncollected)?.epoch;
   }
 
   /**

@@ -239,12 +239,18 @@ export class RegisterReplica {
     if (await this.#fetchUnsafe(network, backfill)) await this.#fetchMissed(network, backfill);
   }
 
-  /** Fetches what this host missed before committees that shrank, up to an epoch. Returns false if it was stopped. */
+  /** Fetches what this host missed before committees that were refounded or shrank, up to an epoch. Returns false if it was stopped. */
   async #fetchUnsafe(
     network: Network,
     fetchFrom: (epoch: number) => Promise<boolean>,
     before = Number.POSITIVE_INFINITY,
   ): Promise<boolean> {
+    const refounded = this.#periods.uncollectedEpoch(network, before - 1);
+    if (refounded !== undefined) {
+      if (this.#isStopping || !(await fetchFrom(refounded - 1))) return false;
+      this.#periods.completeUntil(refounded);
+      await this.#groupCommit.sync();
+    }
     while (!this.#isStopping) {
       this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
       if (this.#unsafeEpoch === undefined || this.#unsafeEpoch >= before) return true;
@@ -417,7 +423,9 @@ export class RegisterReplica {
       return fail("BEHIND", `this host is still in epoch ${network.epoch}`);
     const isUnsafe = this.#mayLackWritesOf(sourceEpoch);
     // A requester relies on f+1 members of its own epoch, even if those have entered a later one.
-    const isIncomplete = sourceEpoch === epoch && this.#periods.completeBefore < epoch;
+    const isIncomplete =
+      (sourceEpoch === epoch && this.#periods.completeBefore < epoch) ||
+      this.#periods.uncollectedEpoch(network, sourceEpoch) !== undefined;
     // Nobody counts on the members of a lost committee to have everything, so a part is welcome.
     const isLost = isLostSince(epochOf(network, epoch) ?? network, sourceEpoch);
     if (!isLost && (!period.isReady || isUnsafe || isIncomplete))

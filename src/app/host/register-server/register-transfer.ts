@@ -119,6 +119,8 @@ export class RegisterTransfer {
     while (!signal.aborted && !this.#isComplete) await pause(this.#transport, pollMs, signal);
     const isComplete = !signal.aborted;
     this.stop();
+    if (isComplete)
+      for (const scan of this.#sources.flatMap(({ scans }) => scans)) scan.forgetCursor();
     return isComplete;
   }
 

@@ -56,6 +56,7 @@ interface ContentManagerDeps {
   readonly metrics: Metrics;
   /** Decrypts the content of a released embargo. */
   readonly decryptedContent: (update: Digest) => Promise<void>;
+  /** Whether this host is the only writer, and was a writer in the previous epoch too. */
   readonly isSoleWriter: boolean;
   /** The newest executed height. */
   readonly newest: () => number;

@@ -179,8 +179,12 @@ export class HostStore {
     if (!this.#guardChanged) return;
     this.#guardChanged = false;
     await this.#writeGuard();
-    if (!this.#hasFailureMarker || this.#mayHaveSignedMore) return;
     // This host signs again, so it has recovered from the failure.
+    if (!this.#mayHaveSignedMore) await this.#removeFailureMarker();
+  }
+
+  async #removeFailureMarker(): Promise<void> {
+    if (!this.#hasFailureMarker) return;
     await this.#files.unlink(join(this.#directory, failedMarker));
     this.#hasFailureMarker = false;
   }
@@ -471,6 +475,7 @@ export class HostStore {
     await this.#writeGuard();
     const from = this.#log.end;
     await this.trail.enter(network, { from, state: this.state });
+    await this.#removeFailureMarker();
     return from;
   }
 

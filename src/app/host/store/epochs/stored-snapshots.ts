@@ -32,6 +32,9 @@ export interface EpochSnapshot extends SnapshotRef {
   readonly epoch: number;
 }
 
+/** A snapshot, and the group whose epoch began with it. */
+export type GroupSnapshot = EpochSnapshot & GroupEpoch;
+
 export function encodeSnapshotRef({ epoch, digest: hash, bytes }: EpochSnapshot): Uint8Array {
   return encode([epoch, fromHex(hash), bytes]);
 }
@@ -162,9 +165,7 @@ export function offerSnapshot(state: StateStore, created: EpochSnapshot | undefi
 }
 
 /** Returns the snapshot that this host kept when its group split from another, and the epoch of that one. */
-export function readInheritedSnapshot(
-  state: Pick<StateStore, "get">,
-): (EpochSnapshot & GroupEpoch) | undefined {
+export function readInheritedSnapshot(state: Pick<StateStore, "get">): GroupSnapshot | undefined {
   const snapshot = readSnapshotRef(state, logKeys.inheritedSnapshot);
   const group = state.get(logKeys.inheritedGroup);
   return snapshot && group && { ...snapshot, group: toHex(group) as Digest };
@@ -181,11 +182,17 @@ export function inheritSnapshotWrites(
   const ended = [logKeys.snapshot, logKeys.unconfirmedSnapshot].map(
     (key) => [key, undefined] as const,
   );
-  if (newest === undefined) return ended;
+  return [...ended, ...inheritedWrites(newest && { ...newest, group: parent.group })];
+}
+
+/** Returns the writes that name the snapshot for {@link readInheritedSnapshot}, if there is one. */
+export function inheritedWrites(
+  snapshot: GroupSnapshot | undefined,
+): (readonly [string, Uint8Array])[] {
+  if (snapshot === undefined) return [];
   return [
-    ...ended,
-    [logKeys.inheritedSnapshot, encodeSnapshotRef(newest)],
-    [logKeys.inheritedGroup, fromHex(parent.group)],
+    [logKeys.inheritedSnapshot, encodeSnapshotRef(snapshot)],
+    [logKeys.inheritedGroup, fromHex(snapshot.group)],
   ];
 }
 

@@ -16,17 +16,18 @@ import {
 } from "../../../../io/ports/index.ts";
 import { epochSpans, followStoredHops } from "../epochs/epoch-end.ts";
 import { type EpochTrailData, trailDirectoryName } from "../epochs/epoch-trail.ts";
-import { encodeGroupEpoch } from "../epochs/group-epoch.ts";
+import { encodeGroupEpoch, isSameGroupEpoch } from "../epochs/group-epoch.ts";
 import { removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
 import {
-  type EpochSnapshot,
-  findCompleteSnapshots,
+  type GroupSnapshot,
   hasHistory,
+  inheritedWrites,
   snapshotWrites,
 } from "../epochs/stored-snapshots.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
+import { identifySnapshots } from "./identify-snapshots.ts";
 import { indexHistory } from "./index-history.ts";
 import { planReplay, replayEpochs } from "./replay.ts";
 
@@ -129,14 +130,18 @@ async function rebuild(
   const { network: previous } = defined(network.parent, "it is not the first epoch");
   store.batches.setEpochSpans(epochSpans(network));
   const gap = await indexHistory(store, network, trail.entered);
-  const snapshots = await findCompleteSnapshots(store.snapshots, network.epoch);
+  const snapshots = await identifySnapshots(store.snapshots, network);
   const ended = await restoreEpochEnd(store, trust, snapshots);
   if (ended === undefined)
     return fail(
       "INCOMPLETE",
       `this disk has neither a snapshot nor the batches that lead to epoch ${network.epoch}`,
     );
-  const registered = await snapshotWrites(store, snapshots, network.epoch);
+  const own = snapshots.filter(({ group }) => group === network.group);
+  const registered = [
+    ...(await snapshotWrites(store, own, network.epoch)),
+    ...inheritedWrites(snapshots.find(({ group }) => group !== network.group)),
+  ];
   // No checkpoint is restored, because clients would get an old state as the newest.
   store.state.write(trail.entries, registered, [
     [stateKeys.mirror, encodeState(ended)],
@@ -157,14 +162,14 @@ async function rebuild(
 async function restoreEpochEnd(
   store: HostStore,
   { network, verifier }: Trust,
-  snapshots: readonly EpochSnapshot[],
+  snapshots: readonly GroupSnapshot[],
 ): Promise<MirrorState | undefined> {
   const { at, network: previous } = defined(network.parent, "it is not the first epoch");
-  const whole: EpochSnapshot[] = [];
+  const whole: GroupSnapshot[] = [];
   for (const one of snapshots) if (await hasHistory(store.snapshots, one)) whole.push(one);
   // A longer replay is better than a loss of history.
   for (const usable of [whole, snapshots]) {
-    const snapshot = usable.find(({ epoch }) => epoch === network.epoch);
+    const snapshot = usable.find((one) => isSameGroupEpoch(one, network));
     if (snapshot !== undefined)
       return (await restoreSnapshot(store, { snapshot, newest: network })).ended;
     const plan = planReplay(store, { lineage: lineageOf(previous), at, snapshots: usable });

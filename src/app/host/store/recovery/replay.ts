@@ -25,7 +25,7 @@ import { isVoidRefounding, stateAtRefounding } from "../epochs/epoch-end.ts";
 import { isSameGroupEpoch } from "../epochs/group-epoch.ts";
 import { splitWrites } from "../epochs/split-writes.ts";
 import { removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
-import { type EpochSnapshot, readInheritedSnapshot } from "../epochs/stored-snapshots.ts";
+import type { EpochSnapshot, GroupSnapshot } from "../epochs/stored-snapshots.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys, logSpaces } from "../keys.ts";
 import { readChangeList } from "../read-change-list.ts";
@@ -55,21 +55,14 @@ export function planReplay(
   target: {
     readonly lineage: readonly Network[];
     readonly at: EpochEnd;
-    readonly snapshots: readonly (EpochSnapshot | undefined)[];
+    readonly snapshots: readonly GroupSnapshot[];
   },
 ): ReplayPlan | undefined {
   const { lineage, at, snapshots } = target;
-  const inherited = readInheritedSnapshot(store.state);
-  const all = [
-    ...snapshots.flatMap((own) =>
-      own ? { ...own, group: defined(lineage.at(-1), "an epoch").group } : [],
-    ),
-    ...(inherited ? [inherited] : []),
-  ];
   for (let i = lineage.length - 1; i >= 0; i--) {
     const network = lineage[i] as Network;
     const { parent } = network;
-    const named = all.find((snapshot) => isSameGroupEpoch(snapshot, network));
+    const named = snapshots.find((snapshot) => isSameGroupEpoch(snapshot, network));
     if (parent !== undefined && named === undefined) continue;
     const after = parent?.at.commit.index ?? 0;
     return hasBatches(store, after, at) ? { epochs: lineage.slice(i), snapshot: named } : undefined;

@@ -4,7 +4,11 @@ import type { Verifier } from "../../../../core/crypto/index.ts";
 import { StorageError } from "../../../../io/ports/index.ts";
 import { epochSpans, hasReachedEpoch, isVoidRefounding } from "../epochs/epoch-end.ts";
 import { isSameGroupEpoch, readGroupEpoch } from "../epochs/group-epoch.ts";
-import { readOfferedSnapshot, readUnconfirmedSnapshot } from "../epochs/stored-snapshots.ts";
+import {
+  readInheritedSnapshot,
+  readOfferedSnapshot,
+  readUnconfirmedSnapshot,
+} from "../epochs/stored-snapshots.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";
@@ -34,7 +38,11 @@ export async function rewind(
   const isRewinding = store.state.get(logKeys.rewinding) !== undefined;
   if (!isRewinding && !hasExecutedPast(store, next)) return false;
   store.batches.setEpochSpans(epochSpans(network));
-  const snapshots = [readUnconfirmedSnapshot(store.state), readOfferedSnapshot(store.state)];
+  const own = [readUnconfirmedSnapshot(store.state), readOfferedSnapshot(store.state)];
+  const snapshots = [
+    ...own.flatMap((snapshot) => (snapshot ? { ...snapshot, group: network.group } : [])),
+    ...[readInheritedSnapshot(store.state) ?? []].flat(),
+  ];
   const plan = planReplay(store, {
     lineage: lineage.slice(0, index + 1),
     at: checkpoint,
