@@ -8,8 +8,8 @@ export const registerMutants = [
   },
   {
     file: "app/host/register-server/periods.js",
-    find: "epoch > this.completeBefore ?",
-    put: "false ?",
+    find: "spareOf(old) > 0",
+    put: "false",
     says: "registers: a writer that continues counts as one that missed nothing",
     test: "app/registers/register-attacks",
   },

@@ -4,6 +4,7 @@ import {
   isLater,
   type RegisterRecord,
   RegisterStore,
+  registerKeys,
   type Timestamp,
   zeroTimestamp,
 } from "../../src/core/register/index.ts";
@@ -44,11 +45,12 @@ const convergeMs = 60_000;
 /**
  * Runs one seed: clients read and write despite Byzantine servers, crashes, lost messages and new epochs. The history
  * that they observe must be linearizable. Even seeds concentrate on the transfer to new writers, and every
- * fifth on a refounding.
+ * fifth and seventh on a refounding and on a fault that moves.
  */
 export async function runRegisters(seed: number): Promise<RegisterOutcome> {
   const run = new RegisterRun(seed);
   if (seed % 5 === 0) await run.runRefounding();
+  else if (seed % 7 === 0) await run.runMovingFault();
   else await (seed % 2 === 0 ? run.runReplacements() : run.runFaultPhase());
   await run.runHealedPhase();
   run.checkHistory();
@@ -187,6 +189,35 @@ class RegisterRun {
     this.history.length = 0;
     this.#names.splice(0, Number.POSITIVE_INFINITY, "notice");
     world.firstKnownEpoch = world.newest.epoch;
+  }
+
+  /**
+   * One writer misses a write, and another acknowledges it without keeping it, and is honest from then on. A new writer
+   * may lie in its place. The two that have the write are slow while the committee changes.
+   */
+  async runMovingFault(): Promise<void> {
+    const { world } = this;
+    const random = this.#random;
+    const name = "once/0";
+    await world.boot();
+    const [missing, cured, ...holders] = random.shuffled([...world.membersOf(world.newest)]);
+    this.#names.push(name);
+    world.heldUntilMs.set(`${name} ${missing?.name}`, 10_000);
+    void this.#operate(name, world.client({ name }), world.signer("publisher of single writes"));
+    await world.run(12_000);
+    cured?.store.write([[registerKeys.newest(name), undefined]]);
+    for (const from of ["client", ...world.hosts.map((host) => host.name)])
+      for (const holder of holders)
+        world.heldUntilMs.set(`${from} ${holder.name}`, world.nowMs + 4000);
+    const stayers = world.membersOf(world.newest).filter((host) => host !== holders[0]);
+    const joining = this.#draw("one is replaced", 0.7) ? world.hosts.slice(4, 5) : [];
+    for (let epochs = 1 + random.below(3); epochs > 0; epochs--) {
+      world.begin([...stayers, ...joining], 1);
+      await world.run(100);
+      for (const host of joining) host.corrupt("forgetful");
+      void this.#operate(name, world.client());
+      await world.run(random.below(2000));
+    }
   }
 
   /** One writer misses the write. */

@@ -124,8 +124,12 @@ export class Periods {
    * The epoch whose committee may have writes that this host missed while it stayed a writer. That holds even if the
    * members are the same: one may have been faulty then, and another may be now. `undefined` if it has fetched them.
    */
-  missedEpoch({ epoch }: Network): number | undefined {
-    return epoch > this.completeBefore ? epoch - 1 : undefined;
+  missedEpoch(network: Network): number | undefined {
+    const { completeBefore } = this;
+    // If every member had to store every write, none has missed one.
+    const mayHaveMissed = (old: Network): boolean =>
+      old.group === network.group && old.epoch >= completeBefore && spareOf(old) > 0;
+    return lineageOf(network).slice(0, -1).some(mayHaveMissed) ? network.epoch - 1 : undefined;
   }
 
   /** The last refounded epoch up to `until` that kept this host, if it has not collected from the survivors since. */
@@ -138,19 +142,21 @@ export class Periods {
   }
 
   /**
-   * The first epoch of this writer in which a quorum could consist of faulty writers and of those that missed a write, as
-   * after a committee has shrunk. The host must not respond for that epoch or a later one until it has fetched.
+   * The first epoch of this writer in which a quorum could consist of faulty writers and of those that lack a write, as
+   * after a replacement, or after a committee has shrunk. The host must not respond for that epoch or a later one until it
+   * has fetched.
    */
   firstUnsafeEpoch(network: Network): number | undefined {
     const { completeBefore } = this;
-    let missing = 0;
+    let earlier: Network[] = [];
     for (const one of lineageOf(network)) {
       if (one.group !== network.group || one.epoch < completeBefore) continue;
       // What a lost committee stored is not guaranteed.
-      if (isRefounded(one)) missing = 0;
+      if (isRefounded(one)) earlier = [];
       const hasStayed = (this.covering(one.epoch)?.since ?? one.epoch) < one.epoch;
-      if (hasStayed && missing + one.faults.f >= one.quorum) return one.epoch;
-      missing = Math.max(missing, spareOf(one));
+      if (hasStayed && earlier.some((old) => couldDeny(old, one) >= one.quorum)) return one.epoch;
+      // Committees with the same members give the same result.
+      earlier = [...earlier.filter((old) => !isSameCommittee(old, one)), one];
     }
     return undefined;
   }
@@ -214,6 +220,26 @@ export function isLostSince(network: Network, sourceEpoch: number): boolean {
 
 /** The number of writers that can miss an acknowledged write. */
 const spareOf = ({ writers, quorum }: Network): number => writers.length - quorum;
+
+/**
+ * The most writers of a later committee that can deny a write of an old one. A faulty writer may have acknowledged it
+ * without keeping it, and be honest now. The old members share one fault budget, but new ones may lie too.
+ */
+function couldDeny(old: Network, later: Network): number {
+  const { f } = later.faults;
+  return spareOf(old) + Math.max(f, old.faults.f + Math.min(f, newcomers(old, later)));
+}
+
+function newcomers(old: Network, later: Network): number {
+  const keys = new Set(old.writers.map(({ nodeKey }) => nodeKey));
+  return later.writers.filter(({ nodeKey }) => !keys.has(nodeKey)).length;
+}
+
+const isSameCommittee = (a: Network, b: Network): boolean =>
+  a.writers.length === b.writers.length &&
+  a.quorum === b.quorum &&
+  a.faults.f === b.faults.f &&
+  newcomers(a, b) === 0;
 const isRefounded = ({ parent }: Network): boolean => parent?.at.refounded !== undefined;
 
 /** Returns the runs of consecutive epochs of the group in which this host is a writer. */

@@ -59,6 +59,8 @@ interface EntryOptions {
 
 /** How long a new writer may fetch before it reports that, milliseconds. After a refounding it takes half of this. */
 const joiningMs = 60_000;
+/** The same for a writer that has stayed in a changed committee, and lacks little. */
+const catchUpMs = 5000;
 
 /** The registers of a host in all epochs. A writer serves them to clients, and later to the writers that succeed it. */
 export class RegisterReplica {
@@ -80,6 +82,8 @@ export class RegisterReplica {
   #backfill: RegisterTransfer | undefined;
   /** See {@link Periods.firstUnsafeEpoch}. */
   #unsafeEpoch: number | undefined;
+  /** Fetches what this host lacks for the current epoch, if that is the unsafe one. */
+  #catchUp: RegisterTransfer | undefined;
   #isStopping = false;
   /** The epoch since which the store may be an old copy. The caller remembers it across restarts. */
   #doubtedEpoch: number | undefined;
@@ -128,7 +132,8 @@ export class RegisterReplica {
 
   /** Whether it cannot serve, for another reason than that it has just joined. */
   get isMissingWrites(): boolean {
-    if (this.#mayLackWritesOf(this.#network?.epoch ?? 0)) return true;
+    if (this.#doubtedEpoch !== undefined) return true;
+    if (this.#unsafeEpoch !== undefined) return this.#nowMs() - this.#enteredMs > catchUpMs;
     const last = this.#periods.all.at(-1);
     if (last?.isReady !== false) return false;
     return isRecovery(last) || this.#nowMs() - this.#enteredMs > joiningMs;
@@ -254,7 +259,9 @@ export class RegisterReplica {
     while (!this.#isStopping) {
       this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
       if (this.#unsafeEpoch === undefined || this.#unsafeEpoch >= before) return true;
-      if (!(await fetchFrom(this.#unsafeEpoch - 1))) break;
+      const fetching = fetchFrom(this.#unsafeEpoch - 1);
+      this.#catchUp = this.#unsafeEpoch === network.epoch ? this.#backfill : undefined;
+      if (!(await fetching)) break;
       this.#periods.completeUntil(this.#unsafeEpoch);
       await this.#groupCommit.sync();
     }
@@ -281,6 +288,7 @@ export class RegisterReplica {
     this.#isStopping = false;
     this.#transfer = undefined;
     this.#backfill = undefined;
+    this.#catchUp = undefined;
   }
 
   /** Whether a name can be served. During the last transfer, each name is served as soon as it has arrived. */
@@ -288,7 +296,7 @@ export class RegisterReplica {
     if (this.isReady) return true;
     if (this.#doubtedEpoch !== undefined) return false;
     const isLastOne = this.#periods.all.filter(({ isReady }) => !isReady).length === 1;
-    return isLastOne && (this.#transfer?.progress.until ?? "") > registerKeys.after(name);
+    return isLastOne && hasArrived(this.#transfer, name);
   }
 
   // ── requests ──
@@ -361,12 +369,12 @@ export class RegisterReplica {
     if (request.epoch > epoch) return fail("BEHIND", `this host is still in epoch ${epoch}`);
     if (this.#server === undefined)
       return fail("NOT_A_WRITER", "this host is no writer of the network; ask those that are");
-    if (this.#unsafeEpoch !== undefined)
+    const name = registerName(request);
+    if (this.#unsafeEpoch !== undefined && !hasArrived(this.#catchUp, name))
       return fail(
         "NOT_READY",
-        `the committee has shrunk, and this writer is still fetching registers from that of epoch ${this.#unsafeEpoch - 1}; keep those hosts running`,
+        `the committee has changed, and this writer is still fetching registers from that of epoch ${this.#unsafeEpoch - 1}; keep those hosts running`,
       );
-    const name = registerName(request);
     const canServe = name === undefined ? this.isReady : this.#canServe(name);
     return canServe
       ? undefined
@@ -470,6 +478,10 @@ export class RegisterReplica {
     this.#server = undefined;
     await this.#stopTransfers();
   }
+}
+
+function hasArrived(transfer: RegisterTransfer | undefined, name: string | undefined): boolean {
+  return name !== undefined && (transfer?.progress.until ?? "") > registerKeys.after(name);
 }
 
 function registerName(request: RegisterRequest): string | undefined {

@@ -72,7 +72,7 @@ export interface HostStatus {
   readonly note: string | undefined;
   /** Set while the host lacks disk space. Releases before 0.4.0 do not report this. */
   readonly isDiskFull?: boolean;
-  /** Set while a writer cannot serve registers after a loss, or after its committee has shrunk. Since 0.4.0. */
+  /** Set while a writer cannot serve registers after a loss, or after its committee has changed. Since 0.4.0. */
   readonly lacksRegisters?: boolean;
   /** Set while the host has waited for half a minute for a change list that it needs. Also new in 0.4.0. */
   readonly lacksChangeList?: boolean;
