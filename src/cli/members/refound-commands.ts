@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
@@ -11,7 +12,7 @@ import {
 import { call, refoundEndpoint, resumeEpochEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, hasCode } from "../../core/base/index.ts";
-import type { Network } from "../../core/committee/index.ts";
+import { type Network, refoundingsOf } from "../../core/committee/index.ts";
 import type { CertifiedCheckpoint } from "../../core/crypto/index.ts";
 import { readRefounding, verifyCertified } from "../../core/proof/index.ts";
 import { withCeremony } from "../hosts/ceremony-flags.ts";
@@ -93,6 +94,8 @@ async function accept(options: CommonOptions): Promise<void> {
     return printLine(
       `nothing to accept: up to epoch ${network.epoch}, the newest that the servers show, no state that this client has seen is lost`,
     );
+  if (refoundingsOf(network).length === 0 && !existsSync(marks.path))
+    return printLine("nothing to accept: no server has shown this client a refounding");
   await rm(marks.path, { force: true });
   printLine(`this client now accepts epoch ${network.epoch}, as the administrators refounded it`);
 }

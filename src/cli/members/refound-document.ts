@@ -24,6 +24,7 @@ import {
   type Committee,
   draftOf,
   freshCommittee,
+  hasSameHosts,
   isOutdated,
   namedWriters,
   newestBase,
@@ -136,9 +137,12 @@ async function earlierDocument(
     options.with === undefined &&
     keys.some(({ publicKey }) => earlier.value.signers.includes(publicKey));
   if (earlier.value.network === undefined && !isOwn) return undefined;
+  const drafted = earlier.value.refounding.configuration;
+  // Other kept writers may respond this time, with fresh keys. But hosts may have accepted a complete document.
   const isSame =
-    configurationDigest(earlier.value.refounding.configuration) ===
-    configurationDigest(configuration);
+    earlier.value.network === undefined
+      ? configurationDigest(drafted) === configurationDigest(configuration)
+      : hasSameHosts(drafted.members, configuration.members);
   if (isSame && !isOutdated(earlier.value, newest)) return wire;
   if (earlier.value.network !== undefined)
     printStderr(

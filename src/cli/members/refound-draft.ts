@@ -162,8 +162,14 @@ export async function refuseAlive({ trust, options }: Omit<SigningContext, "keys
   if (signing.length < network.quorum) return;
   throw new CodedError(
     "NOT_LOST",
-    `${signing.join(", ")} respond and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace WRITER REQUEST, then smalti epoch end`,
+    `${signing.join(", ")} respond and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace WRITER REQUEST, then smalti epoch end; if smalti check says that they cannot reach one another, give them their addresses with [[peer]], or add --although-alive`,
   );
+}
+
+/** Whether two lists name the same hosts, whatever their signing keys and addresses. */
+export function hasSameHosts(...lists: readonly [readonly Member[], readonly Member[]]): boolean {
+  const [one, other] = lists.map((members) => String(members.map(({ nodeKey }) => nodeKey).sort()));
+  return one === other;
 }
 
 /** The servers named by the user, and the lost committee: remaining members may have newer states. */

@@ -16,6 +16,7 @@ import {
   committeeOf,
   draftOf,
   hasQuorumWithout,
+  hasSameHosts,
   isOutdated,
   type NamedWriters,
   namedWriters,
@@ -42,14 +43,17 @@ export async function reviewDraft(
   const draft = readRefounding(trust, wire);
   if (!draft.ok) throw new CodedError(draft.error.code, draft.error.detail);
   const { refounding, from, network: refounded } = draft.value;
-  if (refounded !== undefined) return false;
+  const isNamed = files.length > 0 || options.keep !== undefined;
+  if (refounded !== undefined) {
+    if (isNamed) refuseOtherHosts(refounding, await namedWriters(files, context));
+    return false;
+  }
   if (refounding.timeMs > Date.now() + limits.clockAheadMs)
     throw new CodedError(
       "BAD_CHANGE",
       "this document is dated in the future, which would end embargoes early; check the clocks, and have it made again",
     );
   const baseClaims = await reviewBase(draft.value, context);
-  const isNamed = files.length > 0 || options.keep !== undefined;
   const writers = isNamed
     ? await namedWriters(files, context)
     : await claimedWriters(refounding, context);
@@ -74,6 +78,12 @@ export async function reviewDraft(
     context,
   );
   return true;
+}
+
+/** A complete document needs no signature, but it is sent only if it has the writers that the arguments name. */
+function refuseOtherHosts({ configuration }: Refounding, { kept, requests }: NamedWriters): void {
+  if (!hasSameHosts(configuration.members, [...kept, ...requests.map(({ member }) => member)]))
+    throw doNotSign("has other writers than your arguments name");
 }
 
 /** The author may have left out offers, so this asks those writers that the draft keeps with their old entries. */

@@ -321,15 +321,22 @@ export interface BlobSuspects {
   recheck(digest: Digest, options?: { readonly isForced: boolean }): Promise<boolean>;
 }
 
+/** How far a takedown of a blob has come. A hidden blob is kept, since the takedown may be lifted. */
+export type TakedownVerdict = "none" | "hidden" | "erased";
+
 /** Takes blobs out of a {@link BlobStore} in two steps, of which the first can be undone. */
 export interface BlobErasure {
   /** Calls `reopen` if a volume has changed, so that earlier erasures may have missed it. It must record their repetition. */
   repeatIfNeeded?(reopen: () => void): void;
   /**
    * Sets the test for blobs that the store must not take. Every method that stores content rejects them with
-   * TAKEN_DOWN; `putSmall` first stores the others.
+   * TAKEN_DOWN; `putSmall` first stores the others. `verdictOf` decides on the blobs that the store itself finds in a
+   * bucket; by default, refused ones count as erased.
    */
-  refuse(isRefused: (digest: Digest) => boolean): void;
+  refuse(
+    isRefused: (digest: Digest) => boolean,
+    verdictOf?: (digest: Digest) => TakedownVerdict,
+  ): void;
   /** Makes a blob `withheld`. It can be stored again. */
   hide(digest: Digest): void;
   /** Undoes {@link hide}, unless the blob was erased. */

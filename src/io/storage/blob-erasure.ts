@@ -1,6 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
-import { type BlobErasure, BlobError, type SizedBlob, type StateStore } from "../ports/index.ts";
+import {
+  type BlobErasure,
+  BlobError,
+  type SizedBlob,
+  type StateStore,
+  type TakedownVerdict,
+} from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import type { LargeBlobs } from "./large-blobs.ts";
@@ -30,6 +36,7 @@ export class FileBlobErasure implements BlobErasure {
   readonly #deps: ErasureDeps;
 
   #isRefused: ((digest: Digest) => boolean) | undefined;
+  #verdictOf: (digest: Digest) => TakedownVerdict = () => "none";
 
   /** Bound: the transfers that are writing to the store. */
   readonly #writes = new Map<Write, Promise<unknown>>();
@@ -46,8 +53,18 @@ export class FileBlobErasure implements BlobErasure {
     volumes.forgetChange();
   }
 
-  refuse(isRefused: (digest: Digest) => boolean): void {
+  refuse(
+    isRefused: (digest: Digest) => boolean,
+    verdictOf = (digest: Digest): TakedownVerdict => (isRefused(digest) ? "erased" : "none"),
+  ): void {
     this.#isRefused = isRefused;
+    this.#verdictOf = verdictOf;
+  }
+
+  /** A refused blob on which no verdict is recorded yet counts as hidden. */
+  verdict(digest: Digest): TakedownVerdict {
+    const verdict = this.#verdictOf(digest);
+    return verdict === "none" && this.#isRefused?.(digest) === true ? "hidden" : verdict;
   }
 
   get knowsRefusals(): boolean {

@@ -41,7 +41,7 @@ export class BucketSurvey {
   /** The packs that the index has, and the last listing lacked. Bound: the packs. */
   vanished: Set<string> = new Set();
   #error: string | undefined;
-  /** Objects that are gone, and of which the disk has no copy. */
+  /** Objects that are gone or damaged, and of which the disk has no copy. */
   readonly #missing = new BoundedSet<string>(missingMax, "oldest");
 
   constructor(deps: SurveyDeps) {
@@ -57,7 +57,7 @@ export class BucketSurvey {
     if (!isWanted()) return undefined;
     for (const name of this.#missing)
       if (files.hasSuspect(name))
-        return `${name} is missing in the bucket, perhaps with other files; if no other host has them, publish them again; see: smalti fsck`;
+        return `${name} is missing or damaged in the bucket, perhaps with other files; if no other host has them, publish them again; see: smalti fsck`;
     return this.#error;
   }
 
@@ -145,18 +145,28 @@ export class BucketSurvey {
     for await (const entry of this.#deps.bucket.list("large/")) {
       if (isPackName(entry.name) || !isBlobObjectName(entry.name)) continue;
       await checkUntil(entry.name);
+      if (this.#deps.index.sizeOf(entry.name) !== entry.bytes)
+        await this.#checkUnlisted(entry.name);
       yield entry;
     }
     await checkUntil("large0");
   }
 
-  /** Has the content of an attached object uploaded or fetched again, if a read confirms that it is gone. */
+  /** Reads the end of an attached object that the listing lacks, or has with another size. */
   async #checkUnlisted(name: string): Promise<void> {
-    const { bucket, files, index, repair } = this.#deps;
+    const { bucket, files, index } = this.#deps;
     const size = index.sizeOf(name);
     if (size === undefined || (this.#missing.has(name) && files.hasSuspect(name))) return;
-    const isGone = await bucket.unlessUnreadable(async () => !(await bucket.get(name, 0, 1)));
-    if (isGone !== true || (await repair(name)) || index.sizeOf(name) !== size) return;
+    const lacksEnd = async (): Promise<boolean> =>
+      (await bucket.get(name, Math.max(0, size - 1), size + 1))?.length !== Math.min(1, size);
+    if (await bucket.unlessUnreadable(lacksEnd)) await this.onDamaged(name);
+  }
+
+  /** Has the content of an attached object uploaded again, or else reported and fetched from other hosts. */
+  async onDamaged(name: string): Promise<void> {
+    const { files, index, repair } = this.#deps;
+    const size = index.sizeOf(name);
+    if (size === undefined || (await repair(name)) || index.sizeOf(name) !== size) return;
     await files.findSuspects(name, size);
     this.#missing.add(name);
   }

@@ -126,7 +126,6 @@ export class ColdFiles {
     const unread = new UnreadPacks({
       ...parts,
       survey,
-      onOther: (name) => this.repairObject(name),
       onRead: () => this.#requestDeletions(true),
     });
     this.#workers = { files, uploads, deletions, unread, survey };

@@ -4,10 +4,12 @@ import { sha256 } from "../../core/crypto/index.ts";
 import { unlessAbsent } from "../files/index.ts";
 import {
   BlobError,
+  type BlobState,
   type BlobStore,
   DiskFullError,
   type StateStore,
   StorageError,
+  type TakedownVerdict,
 } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { packedType, packName, packNumber } from "./blob-location.ts";
@@ -37,7 +39,7 @@ interface SmallBlob {
 
 type Store = BlobStore & {
   readonly space: DiskBudget;
-  readonly erasure: { readonly knowsRefusals: boolean; refusal(digest: Digest): Error | undefined };
+  readonly erasure: { readonly knowsRefusals: boolean; verdict(digest: Digest): TakedownVerdict };
   expandRecipe(digest: Digest): Promise<void>;
 };
 
@@ -134,13 +136,17 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   isErased(name: string): boolean {
     const digest = digestInName(name);
     return (
-      digest !== undefined && !this.has(name) && this.#store.erasure.refusal(digest) !== undefined
+      digest !== undefined && !this.has(name) && this.#store.erasure.verdict(digest) === "erased"
     );
   }
 
   expect(name: string, size: number): void {
     const digest = digestInName(name);
-    if (digest !== undefined && !this.has(name)) this.#store.suspects.add({ digest, size });
+    if (digest === undefined || this.has(name)) return;
+    const verdict = this.#store.erasure.verdict(digest);
+    if (verdict === "none") this.#store.suspects.add({ digest, size });
+    if (verdict === "hidden")
+      this.#index.put(digest, { state: "withheld", location: { kind: "large", size } });
   }
 
   async recheckLargeSuspects(): Promise<void> {
@@ -199,20 +205,22 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   async #storeAgain(blobs: readonly SmallBlob[]): Promise<void> {
     const bytes = blobs.reduce((sum, blob) => sum + headBytes + blob.bytes.length, 0);
     await this.#store.space.reserve({ bytes, hasPriority: false }, () => this.#move(blobs));
-    const missing = blobs.filter(({ digest }) => !this.#isKept(digest));
+    const missing = blobs.filter(({ digest }) => this.#stateFor(digest) === "suspect");
     await this.#store.putSmall(missing).catch((error: unknown) => {
       if (!hasCode(error, "TAKEN_DOWN")) throw error;
     });
   }
 
-  #isKept(digest: Digest): boolean {
-    return (this.#store.state(digest) ?? "suspect") !== "suspect";
+  /** The state that a blob has in the index, or is to have; `undefined` if it must not return. */
+  #stateFor(digest: Digest): BlobState | undefined {
+    const states = { none: "suspect", hidden: "withheld", erased: undefined } as const;
+    return this.#store.state(digest) ?? states[this.#store.erasure.verdict(digest)];
   }
 
   /** Gives the stored and the withheld blobs a new copy. They keep their state, so none is unreadable meanwhile. */
   async #move(blobs: readonly SmallBlob[]): Promise<void> {
     const copies = blobs
-      .filter(({ digest }) => this.#isKept(digest))
+      .filter(({ digest }) => (this.#stateFor(digest) ?? "suspect") !== "suspect")
       .map(({ digest, bytes }) => {
         const position = this.#packs.append(packedType, bytes);
         return { digest, location: { kind: "packed", position, size: bytes.length } as const };
@@ -222,7 +230,9 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     await this.#packs.sync();
     this.#index.set([], mark);
     for (const { digest, location } of copies) {
-      const state = this.#store.state(digest);
+      const isTakenDown = this.#store.erasure.verdict(digest) !== "none";
+      // A blob that was erased meanwhile is withheld again, so that the erasure is repeated.
+      const state = this.#store.state(digest) ?? (isTakenDown ? "withheld" : undefined);
       if (state !== undefined) this.#index.put(digest, { state, location });
     }
   }

@@ -12,9 +12,9 @@ export interface ImmutableFiles {
   has(name: string): boolean;
   /** Whether a blob in a file is a suspect. */
   hasSuspect(name: string): boolean;
-  /** Whether a large file was taken down, and has left the index of blobs. */
+  /** Whether a large file was erased, and has left the index of blobs. */
   isErased(name: string): boolean;
-  /** Makes a suspect of a large file that the index of blobs lacks, unless it was taken down. */
+  /** Adds a large file that the index of blobs lacks, as a suspect or as withheld, unless it was erased. */
   expect(name: string, size: number): void;
   /** Looks for intact copies of the large suspects, also in the bucket. Throws BucketError. */
   recheckLargeSuspects(): Promise<void>;

@@ -40,8 +40,6 @@ interface UnreadDeps {
   readonly files: ImmutableFiles;
   readonly survey: BucketSurvey;
   readonly signal: AbortSignal;
-  /** Called when an attached pack has turned out to be another than the index had. */
-  readonly onOther: (name: string) => Promise<unknown>;
   /** Called when a pack is no longer unread. */
   readonly onRead: () => void;
 }
@@ -136,7 +134,14 @@ export class UnreadPacks {
     let { count = 0, gaps = 0 } = this.#attempts.get(name) ?? {};
     let error: string | undefined;
     try {
-      gaps = (await this.#takeOver(name, { isLastTry: gaps + 1 >= gapsMax })) ? 0 : gaps + 1;
+      const onError = (cause: unknown): never => {
+        error = messageOf(cause);
+        throw cause;
+      };
+      gaps = (await this.#takeOver(name, { isLastTry: gaps + 1 >= gapsMax, onError }))
+        ? 0
+        : gaps + 1;
+      if (gaps === gapsMax && error === undefined) await this.#deps.survey.onDamaged(name);
     } catch (cause) {
       error = messageOf(cause);
     }
@@ -148,7 +153,10 @@ export class UnreadPacks {
   }
 
   /** Stores the blobs of a pack, and releases an unattached one for deletion. Returns false if it stays unread, because of a gap. */
-  async #takeOver(name: string, { isLastTry }: { readonly isLastTry: boolean }): Promise<boolean> {
+  async #takeOver(
+    name: string,
+    { isLastTry, onError }: { readonly isLastTry: boolean; onError(cause: unknown): never },
+  ): Promise<boolean> {
     const { bucket, index, files } = this.#deps;
     const bytes = await listedSize(bucket, name);
     if (bytes === undefined) {
@@ -160,7 +168,9 @@ export class UnreadPacks {
     // The copies must not wait for the deletion of a pack that waits for them.
     await files.seal({ firstOpen: packNumber(index.unread.at(-1) ?? name) + 1 });
     const found = await bucket.unlessUnreadable(async () =>
-      (await this.#adopt(name, bytes)) ? fingerprintOfObject(bucket, name, bytes) : undefined,
+      (await this.#adopt(name, bytes).catch(onError))
+        ? fingerprintOfObject(bucket, name, bytes)
+        : undefined,
     );
     if (!found && !(isLastTry && (await this.#isOwnAndUnneeded(name, bytes)))) return false;
     const [before, isAttached] = [index.fingerprint(name), index.sizeOf(name) !== undefined];
@@ -169,7 +179,7 @@ export class UnreadPacks {
     index.setFingerprint(name, found ?? { bytes });
     this.#finish(name);
     if (isAttached && found && !(before && isSamePack(before, found)))
-      await this.#deps.onOther(name);
+      await this.#deps.survey.onDamaged(name);
     return true;
   }
 

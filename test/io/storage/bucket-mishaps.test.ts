@@ -502,7 +502,7 @@ describe("mishaps with a bucket lose nothing", () => {
     for (const name of bucket.content) bucket.files.delete(name);
     await during(async (store) => {
       await settled(store);
-      assert.match(await troubleOf(store), /is missing in the bucket/);
+      assert.match(await troubleOf(store), /is missing or damaged in the bucket/);
       assert.equal(all.filter((digest) => store.state(digest) === "suspect").length, 5);
     });
   });
@@ -519,6 +519,33 @@ describe("mishaps with a bucket lose nothing", () => {
     }, noEviction);
     await truncate(firstPack(), 0).then(() => truncate(firstPack(), size));
     await during((store) => areReadable(store, [damaged]));
+  });
+
+  test("objects that were cut off are reported too", async () => {
+    const all = await moved();
+    for (const name of bucket.content) bucket.files.set(name, new Uint8Array(0));
+    await during(async (store) => {
+      const suspects = (): number => all.filter((one) => store.state(one) === "suspect").length;
+      await until(() => suspects() === 5, 20_000, "their blobs are suspects");
+      assert.match(await troubleOf(store), /is missing or damaged in the bucket/);
+    });
+  });
+
+  test("of the files that it finds in the bucket, a host keeps the hidden ones, and no erased one", async () => {
+    await moved();
+    const later: Digest[] = [];
+    await undone(async (store) => later.push(...(await fill(store))));
+    const [large = assert.fail(), hidden = assert.fail(), erased = assert.fail()] = later;
+    const verdicts = { [large]: "hidden", [hidden]: "hidden", [erased]: "erased" } as const;
+    await during(async (store) => {
+      store.erasure.refuse(
+        (one) => one === large,
+        (one) => verdicts[one] ?? "none",
+      );
+      await settled(store).then(() => moveBack(store));
+      const states = [large, hidden, erased].map((digest) => store.state(digest));
+      assert.deepEqual(states, ["withheld", "withheld", undefined]);
+    });
   });
 
   test("a host that has left one bucket uses the next", async () => {

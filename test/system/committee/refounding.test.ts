@@ -135,7 +135,7 @@ describe("a network that lost two of four writers, and orders nothing", tier("lo
     const make = ["epoch", "refound", ...requests, "--keep", "w0", "w1", "--out", file];
     const alone = await net.run(...make, "--sign-with", stranger, ...from);
     assert.equal(alone.code, 1);
-    assert.match(alone.stderr, /no administrator has signed it/);
+    assert.match(alone.stderr, /NOT_ADMINISTRATOR/);
     // Each of two runs reaches one of the writers. Both must get the same document.
     const documents: Buffer[] = [];
     for (const [up, down] of [

@@ -17,7 +17,7 @@ import {
   SnapshotFiles,
   type StorageBackend,
 } from "../store/index.ts";
-import { OperatorChoices, WithheldContent } from "../takedown/index.ts";
+import { OperatorChoices, takedownVerdict, WithheldContent } from "../takedown/index.ts";
 import { checkData } from "./data-check.ts";
 import { pieceFetcher, repair } from "./repair.ts";
 import { requestCheck } from "./request-check.ts";
@@ -111,6 +111,7 @@ async function checkStopped(
     const takedowns = new WithheldContent(archive, choices, () => newest?.height ?? 0);
     blobs.erasure.refuse(
       (digest) => takedowns.isWithheldEverywhere(digest) && blobs.state(digest) !== "suspect",
+      (digest) => takedownVerdict(state, digest),
     );
     const report = await checkData({
       state,

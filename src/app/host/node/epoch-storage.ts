@@ -16,7 +16,7 @@ import {
   SourceKeys,
   type Tickets,
 } from "../sync/index.ts";
-import { WithheldContent } from "../takedown/index.ts";
+import { takedownVerdict, WithheldContent } from "../takedown/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import type { HostContext } from "./host-context.ts";
 import { openCopies } from "./open-copies.ts";
@@ -169,6 +169,7 @@ export function openEpochStorage(
   });
   store.blobs.erasure.refuse(
     (digest) => takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest),
+    (digest) => takedownVerdict(state, digest),
   );
   const content: ContentManager = new ContentManager({
     takedowns,

@@ -7,6 +7,7 @@ import {
   limits,
   readBigEndian,
 } from "../../../core/base/index.ts";
+import type { StateStore, TakedownVerdict } from "../../../io/ports/index.ts";
 import { Limiter, type Notifier, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
 import type { HostStore } from "../store/index.ts";
@@ -37,6 +38,19 @@ interface WithheldRecord {
   readonly sinceMs: number;
   /** Identifies the takedowns for which that was decided. */
   readonly causes: string;
+}
+
+function readRecord(state: Pick<StateStore, "get">, digest: Digest): WithheldRecord | undefined {
+  const bytes = state.get(recordSpace.start + digest);
+  if (bytes === undefined) return undefined;
+  return { sinceMs: readBigEndian(bytes, 0, 6), causes: Buffer.from(bytes).toString("utf8", 6) };
+}
+
+/** Returns what the enforcer has decided on a blob. */
+export function takedownVerdict(state: Pick<StateStore, "get">, digest: Digest): TakedownVerdict {
+  const record = readRecord(state, digest);
+  if (record === undefined) return "none";
+  return record.sinceMs === 0 ? "erased" : "hidden";
 }
 
 interface EnforcerDeps extends ContentUsesDeps {
@@ -76,14 +90,15 @@ export class TakedownEnforcer implements Service {
 
   start(signal: AbortSignal): void {
     signal.addEventListener("abort", () => this.#stop.abort(), { once: true });
-    this.#deps.store.blobs.erasure.repeatIfNeeded?.(() => this.#reopenErasures());
+    this.#deps.store.blobs.erasure.repeatIfNeeded?.(() => this.#reopenErasures(() => true));
     void this.#run(this.#stop.signal);
   }
 
-  #reopenErasures(): void {
+  #reopenErasures(isAffected: (digest: Digest) => boolean): void {
     for (const digest of this.#recorded()) {
       const record = this.#read(digest);
-      if (record?.sinceMs === 0) this.#write(digest, { ...record, sinceMs: 1 });
+      if (record?.sinceMs === 0 && isAffected(digest))
+        this.#write(digest, { ...record, sinceMs: 1 });
     }
   }
 
@@ -144,6 +159,8 @@ export class TakedownEnforcer implements Service {
     if (this.#isReplaying)
       throw new CodedError("INCOMPLETE", "this host is still starting; try again later");
     this.#discountClockGap();
+    // The store may have found a copy in its bucket during the erasure.
+    this.#reopenErasures((digest) => this.#deps.store.blobs.state(digest) === "withheld");
     const undecided = await this.#findUndecided();
     if (undecided.size > 0) await this.#deps.closeUploads([...undecided.keys()]);
     for (const [digest, causes] of undecided)
@@ -305,9 +322,7 @@ export class TakedownEnforcer implements Service {
   }
 
   #read(digest: Digest): WithheldRecord | undefined {
-    const bytes = this.#deps.store.state.get(recordSpace.start + digest);
-    if (bytes === undefined) return undefined;
-    return { sinceMs: readBigEndian(bytes, 0, 6), causes: Buffer.from(bytes).toString("utf8", 6) };
+    return readRecord(this.#deps.store.state, digest);
   }
 
   #write(digest: Digest, record: WithheldRecord | undefined): void {

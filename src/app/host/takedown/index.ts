@@ -5,7 +5,7 @@
  * accepts new notices on a writer.
  */
 
-export { TakedownEnforcer } from "./enforcer.ts";
+export { TakedownEnforcer, takedownVerdict } from "./enforcer.ts";
 export { NoticeIntake, noticeRoutes } from "./notice-intake.ts";
 export { OperatorChoices } from "./operator-choices.ts";
 export { WithheldContent } from "./withheld-content.ts";
