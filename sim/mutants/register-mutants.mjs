@@ -8,8 +8,8 @@ export const registerMutants = [
   },
   {
     file: "app/host/register-server/periods.js",
-    find: "spareOf(old) > 0",
-    put: "false",
+    find: "completeBefore && spareOf(old) > 0",
+    put: "completeBefore && false",
     says: "registers: a writer that continues counts as one that missed nothing",
     test: "app/registers/register-attacks",
   },

@@ -191,6 +191,10 @@ async function contentHeaders(body: S3Request["body"]): Promise<Record<string, s
     md5.update(piece);
     bytes += piece.length;
   }
+  if (typeof body !== "string" && bytes !== body.end - body.start)
+    throw Object.assign(new Error(`${body.path} was emptied during its upload`), {
+      code: "ENOENT",
+    });
   return {
     "content-length": String(bytes),
     "content-md5": md5.digest("base64"),

@@ -59,7 +59,13 @@ async function uploadInParts(client: S3Client, key: string, file: BucketFile): P
   const target = { key, uploadId };
   try {
     const tags = await uploadParts(client, target, file);
-    await retry(() => complete(requests, target, tags), patient);
+    let attempts = 0;
+    const attempt = (): Promise<void> =>
+      complete(requests, target, tags).catch((error: unknown) => {
+        // The response to an earlier attempt may have been lost. The caller checks the object.
+        if (attempts++ === 0 || !isRefusal(error, "NoSuchUpload")) throw error;
+      });
+    await retry(attempt, patient);
   } catch (error) {
     await requests.text({ method: "DELETE", key, query: { uploadId } }).catch(() => undefined);
     throw error;
@@ -112,18 +118,13 @@ async function complete(
   const parts = tags.map(
     (tag, i) => `<Part><PartNumber>${i + 1}</PartNumber><ETag>${escaped(tag)}</ETag></Part>`,
   );
-  try {
-    const text = await requests.text({
-      method: "POST",
-      key,
-      query: { uploadId },
-      headers: { "content-type": "application/xml" },
-      body: `<CompleteMultipartUpload>${parts.join("")}</CompleteMultipartUpload>`,
-      idleMs: completionMs,
-    });
-    if (elementsOf(text, "CompleteMultipartUploadResult").next().done) throw new S3Error(200, text);
-  } catch (error) {
-    // The response to an earlier attempt may have been lost. The caller checks the object.
-    if (!isRefusal(error, "NoSuchUpload")) throw error;
-  }
+  const text = await requests.text({
+    method: "POST",
+    key,
+    query: { uploadId },
+    headers: { "content-type": "application/xml" },
+    body: `<CompleteMultipartUpload>${parts.join("")}</CompleteMultipartUpload>`,
+    idleMs: completionMs,
+  });
+  if (elementsOf(text, "CompleteMultipartUploadResult").next().done) throw new S3Error(200, text);
 }

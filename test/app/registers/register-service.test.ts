@@ -201,6 +201,7 @@ describe("the register service of a host", () => {
 
   for (const [sizes, expected] of [
     [[7, 7], { isServing: true, isComplete: false }],
+    [[7, 6], { isServing: false, isComplete: false }],
     [[7, 4], { isServing: false, isComplete: false }],
     [[7, 4, 4], { isServing: false, isComplete: false }],
     [[4, 1], { isServing: false, isComplete: false }],

@@ -180,3 +180,18 @@ test("an expired token does not mean that a bucket keeps no versions", async (t)
   const bucket = await bucketFor(t, (_, response) => refuse(response, 400, "ExpiredToken"));
   await assert.rejects(async () => bucket.versions?.areKept(), /ExpiredToken/);
 });
+
+for (const fault of ["that the service has lost", "whose file was emptied"])
+  test(`an upload ${fault} fails, although an object of its size exists`, async (t) => {
+    const [path, bytes] = [join(await directoryFor(t), "file"), 9 * 2 ** 20];
+    const isLost = fault.includes("lost");
+    await writeFile(path, Buffer.alloc(isLost ? bytes : 0));
+    const bucket = await bucketFor(t, ({ method, url = "" }, response) => {
+      if (method === "HEAD") return response.setHeader("content-length", bytes).end();
+      if (url.includes("uploads")) return response.end("<UploadId>u</UploadId>");
+      if (method !== "POST") return response.setHeader("etag", '"1"').end();
+      if (isLost) return refuse(response, 404, "NoSuchUpload");
+      return response.end("<CompleteMultipartUploadResult></CompleteMultipartUploadResult>");
+    });
+    await assert.rejects(bucket.put("file", { path, bytes }), /NoSuchUpload|emptied/);
+  });

@@ -142,21 +142,20 @@ export class Periods {
   }
 
   /**
-   * The first epoch of this writer in which a quorum could consist of faulty writers and of those that lack a write, as
-   * after a replacement, or after a committee has shrunk. The host must not respond for that epoch or a later one until it
-   * has fetched.
+   * The first epoch since {@link completeBefore} in which the committee changed around this writer. A quorum may then
+   * consist of faulty writers and of those that lack a write. The host must not respond for that epoch or a later one until
+   * it has fetched.
    */
   firstUnsafeEpoch(network: Network): number | undefined {
     const { completeBefore } = this;
-    let earlier: Network[] = [];
+    let previous: Network | undefined;
     for (const one of lineageOf(network)) {
       if (one.group !== network.group || one.epoch < completeBefore) continue;
-      // What a lost committee stored is not guaranteed.
-      if (isRefounded(one)) earlier = [];
       const hasStayed = (this.covering(one.epoch)?.since ?? one.epoch) < one.epoch;
-      if (hasStayed && earlier.some((old) => couldDeny(old, one) >= one.quorum)) return one.epoch;
-      // Committees with the same members give the same result.
-      earlier = [...earlier.filter((old) => !isSameCommittee(old, one)), one];
+      // What a lost committee stored is not guaranteed.
+      if (hasStayed && !isRefounded(one) && previous && mayExposeGap(previous, one))
+        return one.epoch;
+      previous = one;
     }
     return undefined;
   }
@@ -221,25 +220,13 @@ export function isLostSince(network: Network, sourceEpoch: number): boolean {
 /** The number of writers that can miss an acknowledged write. */
 const spareOf = ({ writers, quorum }: Network): number => writers.length - quorum;
 
-/**
- * The most writers of a later committee that can deny a write of an old one. A faulty writer may have acknowledged it
- * without keeping it, and be honest now. The old members share one fault budget, but new ones may lie too.
- */
-function couldDeny(old: Network, later: Network): number {
-  const { f } = later.faults;
-  return spareOf(old) + Math.max(f, old.faults.f + Math.min(f, newcomers(old, later)));
+/** Whether a member of a committee may lack a write, and the next one differs in its members or its fault budget. */
+function mayExposeGap(old: Network, next: Network): boolean {
+  const shapeOf = ({ writers, quorum, faults }: Network): string =>
+    String([quorum, faults.f, ...writers.map(({ nodeKey }) => nodeKey).sort()]);
+  return spareOf(old) > 0 && shapeOf(old) !== shapeOf(next);
 }
 
-function newcomers(old: Network, later: Network): number {
-  const keys = new Set(old.writers.map(({ nodeKey }) => nodeKey));
-  return later.writers.filter(({ nodeKey }) => !keys.has(nodeKey)).length;
-}
-
-const isSameCommittee = (a: Network, b: Network): boolean =>
-  a.writers.length === b.writers.length &&
-  a.quorum === b.quorum &&
-  a.faults.f === b.faults.f &&
-  newcomers(a, b) === 0;
 const isRefounded = ({ parent }: Network): boolean => parent?.at.refounded !== undefined;
 
 /** Returns the runs of consecutive epochs of the group in which this host is a writer. */
