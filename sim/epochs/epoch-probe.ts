@@ -34,7 +34,11 @@ export async function probeNetwork(world: EpochWorld): Promise<void> {
   await probeOrder(world);
   await requireStep(world, ["I23", "a joining host does not get ready"], () => !isJoining(world));
   // A real writer also brings order time up to date before a change. Otherwise the wait for new keys is over at once.
-  world.send();
+  // Nobody waits for the messages of a replayer.
+  const sender = world.writers.find(
+    (host) => host.fate === undefined && host !== world.replayer?.host,
+  );
+  world.send(0, sender);
   await requireOrdered(world);
   const { epoch, network } = world.newest;
   world.change({ kind: "end-epoch" });

@@ -193,7 +193,9 @@ class EpochRun {
     const survivors = world.hosts.filter(
       ({ store, isDestroyed }) => store !== undefined && !isDestroyed,
     );
-    const [stray, other] = members.filter(isSurvivor);
+    // The new committee can spare one writer, and the others may have banned a replayer.
+    const isReplayer = (host: EpochHost): number => Number(host === world.replayer?.host);
+    const [stray, other] = members.filter(isSurvivor).sort((a, b) => isReplayer(b) - isReplayer(a));
     if (stray && other && this.#faulty.length === 0 && this.#random.below(2) === 0) {
       this.drawn.add("two rival documents");
       return refoundWithRival(world, survivors, { joining, stray });
