@@ -9,8 +9,8 @@ const stateValidMs = 60_000;
 /** Most listings for one object. Each has up to 1000 versions. */
 const listingsMax = 20;
 const pagesMax = 100_000;
-/** These refuse the credentials, and say nothing about the request. */
-const credentialCodes = /Token|AccessKey|Signature|Skewed|Expired/;
+/** These are about the credentials or the bucket, and say nothing about the request. */
+const unrelatedCodes = /Token|AccessKey|Signature|Skewed|Expired|NoSuchBucket/;
 
 /** The versions that a bucket keeps of deleted and overwritten objects. */
 export class S3Versions implements BucketVersions {
@@ -53,8 +53,9 @@ export class S3Versions implements BucketVersions {
     const { requests, retry } = this.#client;
     return retry(() =>
       requests.text({ method: "GET", query }).catch((error: unknown) => {
-        const isRefused = error instanceof S3Error && [400, 403, 405, 501].includes(error.status);
-        if (isRefused && !credentialCodes.test(error.serviceCode)) return undefined;
+        const isRefused =
+          error instanceof S3Error && [400, 403, 404, 405, 501].includes(error.status);
+        if (isRefused && !unrelatedCodes.test(error.serviceCode)) return undefined;
         throw error;
       }),
     );

@@ -7,7 +7,6 @@ import {
   limits,
   readBigEndian,
 } from "../../../core/base/index.ts";
-import type { StateStore, TakedownVerdict } from "../../../io/ports/index.ts";
 import { Limiter, type Notifier, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
 import type { HostStore } from "../store/index.ts";
@@ -40,14 +39,17 @@ interface WithheldRecord {
   readonly causes: string;
 }
 
-function readRecord(state: Pick<StateStore, "get">, digest: Digest): WithheldRecord | undefined {
+function readRecord(state: HostStore["state"], digest: Digest): WithheldRecord | undefined {
   const bytes = state.get(recordSpace.start + digest);
   if (bytes === undefined) return undefined;
   return { sinceMs: readBigEndian(bytes, 0, 6), causes: Buffer.from(bytes).toString("utf8", 6) };
 }
 
 /** Returns what the enforcer has decided on a blob. */
-export function takedownVerdict(state: Pick<StateStore, "get">, digest: Digest): TakedownVerdict {
+export function takedownVerdict(
+  state: HostStore["state"],
+  digest: Digest,
+): "none" | "hidden" | "erased" {
   const record = readRecord(state, digest);
   if (record === undefined) return "none";
   return record.sinceMs === 0 ? "erased" : "hidden";
