@@ -5,7 +5,7 @@ import { request as httpsRequest } from "node:https";
 import { pipeline, Readable } from "node:stream";
 import { AwsV4Signer } from "aws4fetch";
 import { CodedError } from "../../core/base/index.ts";
-import { readResult, readText, S3Error } from "./s3-responses.ts";
+import { readResult, readText, S3Error, UnsupportedError } from "./s3-responses.ts";
 
 /** Credentials of a bucket. Temporary ones have a session token. */
 export interface S3Credentials {
@@ -192,9 +192,7 @@ async function contentHeaders(body: S3Request["body"]): Promise<Record<string, s
     bytes += piece.length;
   }
   if (typeof body !== "string" && bytes !== body.end - body.start)
-    throw Object.assign(new Error(`${body.path} was emptied during its upload`), {
-      code: "ENOENT",
-    });
+    throw new UnsupportedError(`${body.path} was emptied during its upload`);
   return {
     "content-length": String(bytes),
     "content-md5": md5.digest("base64"),

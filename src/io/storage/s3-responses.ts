@@ -29,7 +29,7 @@ export class S3Error extends CodedError {
   }
 }
 
-/** The service cannot do what the host needs. Another attempt would fail too. */
+/** The service cannot do what the host needs, or the file to upload is gone. Another attempt would fail too. */
 export class UnsupportedError extends CodedError {
   constructor(message: string) {
     super("BUCKET_FAILED", message);
