@@ -94,8 +94,8 @@ export const walkMutants = [
     test: "io/storage/s3-bucket",
   },
   {
-    file: "app/host/register-server/register-replica.js",
-    find: "const missedEpoch = this.#periods.missedEpoch(network);",
+    file: "app/host/register-server/missing-registers.js",
+    find: "const missedEpoch = periods.missedEpoch(network);",
     put: "const missedEpoch = undefined;",
     says: "a writer that continues has all registers, also those that it missed",
     story: "a writer missed a write",

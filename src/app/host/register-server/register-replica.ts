@@ -25,8 +25,9 @@ import { ChangeWaiters } from "./change-waiters.ts";
 import { removeForgedTimestamps } from "./forged-timestamps.ts";
 import { GroupCommit } from "./group-commit.ts";
 import { scanCursors } from "./inventory-scan.ts";
+import { MissingRegisters } from "./missing-registers.ts";
 import { isLostSince, isRecovery, Periods } from "./periods.ts";
-import { RegisterTransfer, type RegisterTransferProgress } from "./register-transfer.ts";
+import type { RegisterTransferProgress } from "./register-transfer.ts";
 
 /** Index and key of a writer in its epoch. */
 export interface RegisterWriterIdentity {
@@ -76,20 +77,9 @@ export class RegisterReplica {
   readonly #runLowPriority: LowPriorityRunner;
   #network: Network | undefined;
   #server: RegisterServer | undefined;
-  /** Fetches registers that this host needs before it can serve them. */
-  #transfer: RegisterTransfer | undefined;
-  /** Fetches the writes that this host missed while it stayed a writer. */
-  #backfill: RegisterTransfer | undefined;
-  /** See {@link Periods.firstUnsafeEpoch}. */
-  #unsafeEpoch: number | undefined;
-  /** Fetches what this host lacks for the current epoch, if that is the unsafe one. */
-  #catchUp: RegisterTransfer | undefined;
-  #isStopping = false;
-  /** The epoch since which the store may be an old copy. The caller remembers it across restarts. */
-  #doubtedEpoch: number | undefined;
+  #missing: MissingRegisters | undefined;
   #enteredMs = 0;
   #activate: (() => Promise<void>) | undefined;
-  #transferring: Promise<void> = Promise.resolve();
   #removing: Promise<void> = Promise.resolve();
 
   constructor(options: {
@@ -122,7 +112,7 @@ export class RegisterReplica {
 
   /** Whether the host has everything that was written before it became a writer. */
   get isReady(): boolean {
-    return this.#doubtedEpoch === undefined && this.#periods.all.at(-1)?.isReady === true;
+    return this.#missing?.doubtedEpoch === undefined && this.#periods.all.at(-1)?.isReady === true;
   }
 
   /** Whether the host knows that it lacks registers. */
@@ -132,8 +122,9 @@ export class RegisterReplica {
 
   /** Whether it cannot serve, for another reason than that it has just joined. */
   get isMissingWrites(): boolean {
-    if (this.#doubtedEpoch !== undefined) return true;
-    if (this.#unsafeEpoch !== undefined) return this.#nowMs() - this.#enteredMs > catchUpMs;
+    if (this.#missing?.doubtedEpoch !== undefined) return true;
+    if (this.#missing?.unsafeEpoch !== undefined)
+      return this.#nowMs() - this.#enteredMs > catchUpMs;
     const last = this.#periods.all.at(-1);
     if (last?.isReady !== false) return false;
     return isRecovery(last) || this.#nowMs() - this.#enteredMs > joiningMs;
@@ -151,7 +142,7 @@ export class RegisterReplica {
 
   /** Progress of the transfer from earlier writers, while there is one. */
   get progress(): RegisterTransferProgress | undefined {
-    return this.#transfer?.progress;
+    return this.#missing?.progress;
   }
 
   /**
@@ -171,132 +162,41 @@ export class RegisterReplica {
     }: EntryOptions,
   ): Promise<void> {
     this.#server = undefined;
-    await this.#stopTransfers();
+    await this.#missing?.stop();
     await this.#removing;
     if (this.#periods.isRemoving) await this.#remove();
+    await removeForgedTimestamps(this.#store, network, this.#periods.entered);
     this.#network = network;
     this.#activate = activate;
     this.#enteredMs = this.#nowMs();
     // If a refounding came since, no quorum may have what this host has lost.
     const wasRefounded = servedEpoch !== undefined && isLostSince(network, servedEpoch);
     const lostEpoch = wasRefounded ? servedEpoch : network.epoch;
-    if (isDoubted || (this.#doubtedEpoch ?? 0) > network.epoch) this.#doubtedEpoch = lostEpoch;
-    await removeForgedTimestamps(this.#store, network, this.#periods.entered);
+    const earlier = this.#missing?.doubtedEpoch;
     this.#periods.enter(network, isIntact ? undefined : lostEpoch);
-    this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
+    const missing = new MissingRegisters({
+      network,
+      periods: this.#periods,
+      isWriter: writer !== undefined,
+      doubtedEpoch: isDoubted || (earlier ?? 0) > network.epoch ? lostEpoch : earlier,
+      transfer: {
+        trust: { network, verifier: this.#verifier, mayWrite: this.#mayWrite },
+        self: this.#node.publicKey,
+        view: this.#store,
+        commit: this.#groupCommit,
+        transport: this.#transport,
+        nowMs: this.#nowMs,
+      },
+      onConfirmed,
+      activate,
+    });
+    this.#missing = missing;
     await this.#groupCommit.sync();
     if (writer !== undefined) {
       const deps = { view: this.#store, verifier: this.#verifier, mayWrite: this.#mayWrite };
       this.#server = new RegisterServer({ network, rules, ...writer, ...deps });
     }
-    // A disk error stops the host anyway.
-    this.#transferring = this.#fetchMissing(network, onConfirmed).catch(() => undefined);
-  }
-
-  // ── transfer from earlier writers ──
-
-  /**
-   * Fetches missing registers, oldest period first. Past periods count too: later writers fetch them from this host,
-   * which may itself have to fetch them from later writers.
-   */
-  async #fetchMissing(network: Network, onConfirmed: EntryOptions["onConfirmed"]): Promise<void> {
-    const trust = { network, verifier: this.#verifier, mayWrite: this.#mayWrite };
-    const self = this.#node.publicKey;
-    const options = {
-      trust,
-      self,
-      view: this.#store,
-      commit: this.#groupCommit,
-      transport: this.#transport,
-      nowMs: this.#nowMs,
-    };
-    if (this.#doubtedEpoch !== undefined) {
-      this.#transfer = new RegisterTransfer({
-        ...options,
-        sourceEpoch: this.#doubtedEpoch,
-        isRecovering: true,
-        wasMember: false,
-      });
-      if (!(await this.#transfer.run())) return;
-      await this.#groupCommit.sync();
-      await onConfirmed?.();
-      this.#transfer = undefined;
-      this.#doubtedEpoch = undefined;
-    }
-    const backfill = (sourceEpoch: number): Promise<boolean> => {
-      this.#backfill = new RegisterTransfer({ ...options, sourceEpoch, wasMember: true });
-      return this.#backfill.run();
-    };
-    for (const period of this.#periods.all.filter(({ isReady }) => !isReady)) {
-      if (!(await this.#fetchUnsafe(network, backfill, period.since))) return;
-      this.#transfer = new RegisterTransfer({
-        ...options,
-        sourceEpoch: period.sourceEpoch,
-        isRecovering: isRecovery(period),
-        wasMember: false,
-      });
-      if (!(await this.#transfer.run())) return;
-      await this.#activate?.();
-      this.#transfer = undefined;
-      this.#periods.complete(period);
-      await this.#groupCommit.sync();
-    }
-    if (await this.#fetchUnsafe(network, backfill)) await this.#fetchMissed(network, backfill);
-  }
-
-  /** Fetches what this host missed before committees that were refounded or shrank, up to an epoch. Returns false if it was stopped. */
-  async #fetchUnsafe(
-    network: Network,
-    fetchFrom: (epoch: number) => Promise<boolean>,
-    before = Number.POSITIVE_INFINITY,
-  ): Promise<boolean> {
-    const refounded = this.#periods.uncollectedEpoch(network, before - 1);
-    if (refounded !== undefined) {
-      if (this.#isStopping || !(await fetchFrom(refounded - 1))) return false;
-      this.#periods.completeUntil(refounded);
-      await this.#groupCommit.sync();
-    }
-    while (!this.#isStopping) {
-      this.#unsafeEpoch = this.#periods.firstUnsafeEpoch(network);
-      if (this.#unsafeEpoch === undefined || this.#unsafeEpoch >= before) return true;
-      const fetching = fetchFrom(this.#unsafeEpoch - 1);
-      this.#catchUp = this.#unsafeEpoch === network.epoch ? this.#backfill : undefined;
-      if (!(await fetching)) break;
-      this.#periods.completeUntil(this.#unsafeEpoch);
-      await this.#groupCommit.sync();
-    }
-    return false;
-  }
-
-  /** Fetches what this host missed while it stayed a writer. `fetchFrom` returns false if it was stopped. */
-  async #fetchMissed(
-    network: Network,
-    fetchFrom: (epoch: number) => Promise<boolean>,
-  ): Promise<void> {
-    if (this.#server === undefined) return;
-    const missedEpoch = this.#periods.missedEpoch(network);
-    if (missedEpoch !== undefined && !(await fetchFrom(missedEpoch))) return;
-    this.#periods.completeUntil(network.epoch);
-    await this.#groupCommit.sync();
-  }
-
-  async #stopTransfers(): Promise<void> {
-    this.#isStopping = true;
-    this.#transfer?.stop();
-    this.#backfill?.stop();
-    await this.#transferring;
-    this.#isStopping = false;
-    this.#transfer = undefined;
-    this.#backfill = undefined;
-    this.#catchUp = undefined;
-  }
-
-  /** Whether a name can be served. During the last transfer, each name is served as soon as it has arrived. */
-  #canServe(name: string): boolean {
-    if (this.isReady) return true;
-    if (this.#doubtedEpoch !== undefined) return false;
-    const isLastOne = this.#periods.all.filter(({ isReady }) => !isReady).length === 1;
-    return isLastOne && hasArrived(this.#transfer, name);
+    missing.start();
   }
 
   // ── requests ──
@@ -369,14 +269,13 @@ export class RegisterReplica {
     if (request.epoch > epoch) return fail("BEHIND", `this host is still in epoch ${epoch}`);
     if (this.#server === undefined)
       return fail("NOT_A_WRITER", "this host is no writer of the network; ask those that are");
-    const name = registerName(request);
-    if (this.#unsafeEpoch !== undefined && !hasArrived(this.#catchUp, name))
+    const [name, unsafeEpoch] = [registerName(request), this.#missing?.unsafeEpoch];
+    if (unsafeEpoch !== undefined && this.#missing?.isUnsafe(name) === true)
       return fail(
         "NOT_READY",
-        `the committee has changed, and this writer is still fetching registers from that of epoch ${this.#unsafeEpoch - 1}; keep those hosts running`,
+        `the committee has changed, and this writer is still fetching registers from that of epoch ${unsafeEpoch - 1}; keep those hosts running`,
       );
-    const canServe = name === undefined ? this.isReady : this.#canServe(name);
-    return canServe
+    return this.isReady || this.#missing?.hasArrived(name) === true
       ? undefined
       : fail(
           "NOT_READY",
@@ -443,9 +342,8 @@ export class RegisterReplica {
   }
 
   #mayLackWritesOf(epoch: number): boolean {
-    return (
-      this.#doubtedEpoch !== undefined || epoch >= (this.#unsafeEpoch ?? Number.POSITIVE_INFINITY)
-    );
+    const { doubtedEpoch, unsafeEpoch = Number.POSITIVE_INFINITY } = this.#missing ?? {};
+    return doubtedEpoch !== undefined || epoch >= unsafeEpoch;
   }
 
   // ── removal ──
@@ -453,7 +351,7 @@ export class RegisterReplica {
   /** Removes all registers. The host is no longer a writer, and later writers have them. */
   async removeAll(): Promise<void> {
     if (this.#server !== undefined || this.#periods.all.length === 0) return;
-    await this.#stopTransfers();
+    await this.#missing?.stop();
     // From now on no host can fetch a part and mistake it for the whole, even if the removal is interrupted.
     this.#periods.markRemoval(false);
     this.#removing = this.#remove();
@@ -476,12 +374,8 @@ export class RegisterReplica {
 
   async stop(): Promise<void> {
     this.#server = undefined;
-    await this.#stopTransfers();
+    await this.#missing?.stop();
   }
-}
-
-function hasArrived(transfer: RegisterTransfer | undefined, name: string | undefined): boolean {
-  return name !== undefined && (transfer?.progress.until ?? "") > registerKeys.after(name);
 }
 
 function registerName(request: RegisterRequest): string | undefined {

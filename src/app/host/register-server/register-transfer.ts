@@ -33,6 +33,23 @@ export interface RegisterTransferProgress {
   readonly until: string;
 }
 
+/** The source of a transfer, and the means to fetch from it. */
+export interface RegisterTransferOptions {
+  readonly trust: TransferTrust;
+  /** The epoch whose committee is the source: an earlier one, or the current one if this member lost its disk. */
+  readonly sourceEpoch: number;
+  /** This host was a member too, and has everything that it acknowledged. */
+  readonly wasMember: boolean;
+  /** This host has lost writes that it acknowledged. */
+  readonly isRecovering?: boolean;
+  /** Node key of this host. */
+  readonly self: string;
+  readonly view: RegisterView;
+  readonly commit: GroupCommit;
+  readonly transport: RegisterTransport;
+  readonly nowMs: () => number;
+}
+
 /** Members of one committee. `needed` of them must have delivered everything. */
 interface SourceCommittee {
   readonly needed: number;
@@ -59,23 +76,8 @@ export class RegisterTransfer {
   #transferred = 0;
   #deadlineMs: number;
 
-  /**
-   * `sourceEpoch`: the epoch whose committee is the source. It is an earlier one, or the current one if this member
-   * lost its disk. `wasMember`: this host was a member too, and has everything that it acknowledged.
-   */
-  constructor(options: {
-    readonly trust: TransferTrust;
-    readonly sourceEpoch: number;
-    readonly wasMember: boolean;
-    /** This host has lost writes that it acknowledged. */
-    readonly isRecovering?: boolean;
-    /** Node key of this host. */
-    readonly self: string;
-    readonly view: RegisterView;
-    readonly commit: GroupCommit;
-    readonly transport: RegisterTransport;
-    readonly nowMs: () => number;
-  }) {
+  /** Starts the scans. */
+  constructor(options: RegisterTransferOptions) {
     const { trust, sourceEpoch, wasMember } = options;
     const committee = epochOf(trust.network, sourceEpoch);
     if (committee === undefined)
