@@ -813,14 +813,14 @@ export const gateMutants = [
     find: 'found === "expected" && ',
     put: "",
     says: "a store: a restored backup deletes newer packs",
-    test: "io/storage/bucket-mishaps",
+    test: "io/storage/bucket-restores",
   },
   {
     file: "io/storage/immutable-blob-files.js",
     find: "isAtRisk || (await",
     put: "isAtRisk || false && (await",
     says: "a store: salvage trusts the index",
-    test: "io/storage/bucket-mishaps",
+    test: "io/storage/bucket-restores",
   },
   {
     file: "app/host/retention/retention-clock.js",
@@ -879,14 +879,14 @@ export const gateMutants = [
     find: "!isHole(own) && !own.equals(remote.subarray(0, own.length))",
     put: "false",
     says: "a bucket: a rebuild overwrites a local pack",
-    test: "io/storage/bucket-mishaps",
+    test: "io/storage/bucket-restores",
   },
   {
     file: "io/storage/cold-cache.js",
     find: "await this.#compare(name, size, stats)",
     put: '"evict"',
     says: "a bucket: an eviction trusts the index",
-    test: "io/storage/bucket-mishaps",
+    test: "io/storage/bucket-restores",
   },
   {
     file: "io/storage/cold-files.js",
@@ -900,7 +900,7 @@ export const gateMutants = [
     find: " || index.isDetached(name))",
     put: ")",
     says: "a bucket: an object that awaits its repair is forgotten",
-    test: "io/storage/bucket-mishaps",
+    test: "io/storage/bucket-erasures",
   },
   {
     file: "app/client/publish/publish.js",

@@ -47,14 +47,21 @@ export const serviceMutants = [
     find: "if (await this.#isUnneeded(name))",
     put: "if (true)",
     says: "an older index deletes the only copy of a file",
-    test: "io/storage/bucket-mishaps",
+    test: "io/storage/bucket-restores",
   },
   {
     file: "io/storage/bucket-uploads.js",
     find: 'if (found === "unknown")',
     put: "if (false)",
     says: "a pack that a listing omits is overwritten unread",
-    test: "io/storage/bucket-mishaps",
+    test: "io/storage/bucket-restores",
+  },
+  {
+    file: "app/host/takedown/enforcer.js",
+    find: " && gate?.isOpen === true",
+    put: "",
+    says: "an erasure in a backup deletes a file whose takedown was lifted",
+    test: "system/storage/s3",
   },
   {
     file: "io/storage/object-comparison.js",

@@ -372,6 +372,8 @@ export interface BucketFile {
   readonly bytes: number;
   /** Keeps an existing object, if the service supports conditional writes. For small files, which the caller reads back. */
   readonly unlessPresent?: boolean;
+  /** Called when the service has accepted a part of a file that is uploaded in parts. */
+  readonly onPart?: () => void;
 }
 
 /** The versions that a bucket may keep of deleted and overwritten objects. */

@@ -1,4 +1,4 @@
-import { BoundedSet } from "../../core/base/index.ts";
+import { BoundedMap } from "../../core/base/index.ts";
 import { isPackName } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import type { ColdCache } from "./cold-cache.ts";
@@ -11,6 +11,17 @@ import { fingerprintOfFile, identifyPack, isSamePack } from "./pack-objects.ts";
 /** Most concurrent uploads. */
 const concurrency = 4;
 const refusedMax = 4096;
+/** Backoff for a file whose parts have been sent in vain more than once, milliseconds. */
+const wastePause = { firstMs: 60_000, maxMs: 3_600_000 };
+
+/** The failed uploads of one file. */
+interface Refusal {
+  readonly error: unknown;
+  /** Those of which the bucket had accepted parts. */
+  readonly wasted: number;
+  /** The time of the next attempt, on the monotonic clock. */
+  readonly retryFromMs: number;
+}
 
 interface UploadDeps {
   readonly directory: string;
@@ -27,8 +38,7 @@ interface UploadDeps {
 /** The gate for writing objects. It never replaces one by other content: a pack waits until its name is free. */
 export class BucketUploads {
   readonly #deps: UploadDeps;
-  /** Files whose upload has failed before. */
-  readonly #refused = new BoundedSet<string>(refusedMax, "oldest");
+  readonly #refused = new BoundedMap<string, Refusal>(refusedMax, "oldest");
   /** Files that the current run has not uploaded yet. */
   remaining = 0;
 
@@ -56,8 +66,8 @@ export class BucketUploads {
         if (isOver()) return;
         if (index.sizeOf(entry.value) !== undefined || index.isUnread(entry.value)) continue;
         // Expanding a recipe (delta) may fail for lack of disk space until other files have been evicted.
-        const isIntact = await files.isIntact(entry.value).catch(recordFailure);
-        if (isIntact === true) await this.#upload(entry.value);
+        const isReady = await this.#isReady(entry.value).catch(recordFailure);
+        if (isReady === true) await this.#upload(entry.value);
         this.remaining = Math.max(0, this.remaining - 1);
         await cache.evict();
       }
@@ -65,6 +75,13 @@ export class BucketUploads {
     const results = await Promise.allSettled(Array.from({ length: concurrency }, worker));
     for (const result of results) if (result.status === "rejected") throw result.reason;
     if (failure !== undefined) throw failure;
+  }
+
+  /** Whether a file is intact. During its backoff, throws the error of its last upload. */
+  async #isReady(name: string): Promise<boolean> {
+    const refusal = this.#refused.get(name);
+    if (refusal !== undefined && performance.now() < refusal.retryFromMs) throw refusal.error;
+    return this.#deps.files.isIntact(name);
   }
 
   /** So files that the bucket keeps refusing block no others. */
@@ -82,21 +99,33 @@ export class BucketUploads {
     const { bucket, cache, directory, discard, files, index, oldVersions } = this.#deps;
     const file = { path: localPath(directory, name), bytes: await files.localSize(name) };
     if (file.bytes === 0 && (isPackName(name) || !files.has(name))) return;
+    let hasParts = false;
+    const onPart = (): void => {
+      hasParts = true;
+    };
     try {
       if (isPackName(name) && !(await this.#reserveName(name, file))) return;
       // The object may exist even if the response is lost.
       index.detach(name, { isDispensable: false });
-      await bucket.put(name, file);
+      await bucket.put(name, { ...file, onPart });
     } catch (error) {
-      this.#refused.add(name);
+      this.#recordRefusal(name, error, hasParts);
       throw error;
     }
+    this.#refused.delete(name);
     // The file may have been removed during the upload.
     if ((await files.localSize(name)) !== file.bytes) return discard(name);
     if (index.isDispensable(name)) return;
     if (!isPackName(name)) oldVersions.forget(name);
     index.attach(name, file.bytes);
     cache.onUploaded(name, file.bytes);
+  }
+
+  #recordRefusal(name: string, error: unknown, hasParts: boolean): void {
+    const wasted = (this.#refused.get(name)?.wasted ?? 0) + Number(hasParts);
+    const backoffMs = Math.min(wastePause.maxMs, wastePause.firstMs * 2 ** (wasted - 2));
+    const retryFromMs = hasParts && wasted > 1 ? performance.now() + backoffMs : 0;
+    this.#refused.set(name, { error, wasted, retryFromMs });
   }
 
   /** Returns whether the bucket has no other pack of this name. */

@@ -125,6 +125,11 @@ export class ColdCache {
     this.#localBytes += bytes;
   }
 
+  /** Stops counting a whole file that is to be uploaded again. */
+  onDetached(bytes: number): void {
+    this.#localBytes = Math.max(0, this.#localBytes - bytes);
+  }
+
   #path(name: string): string {
     return localPath(this.#deps.directory, name);
   }

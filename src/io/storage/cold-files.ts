@@ -246,7 +246,9 @@ export class ColdFiles {
 
   /** Reports that the disk has an intact copy of a file whose object may be damaged. An upload replaces that. */
   replace(name: string): void {
-    if (this.#index.sizeOf(name) !== undefined) this.#index.detach(name, { isDispensable: false });
+    const size = this.#index.sizeOf(name);
+    if (size !== undefined) this.#index.detach(name, { isDispensable: false });
+    this.cache.onDetached(size ?? 0);
     if (isPackName(name)) this.#requestDeletions(false);
     else this.notifyStored(name);
   }

@@ -81,7 +81,7 @@ interface Upload {
 async function uploadParts(
   { requests, retry }: S3Client,
   { key, uploadId }: Upload,
-  { path, bytes }: BucketFile,
+  { path, bytes, onPart }: BucketFile,
 ): Promise<readonly string[]> {
   const partBytes = partBytesFor(bytes);
   const tags: string[] = [];
@@ -102,6 +102,7 @@ async function uploadParts(
         const body = await readText(response);
         if (response.headers.etag === undefined) throw new S3Error(200, body);
         tags[i] = response.headers.etag;
+        onPart?.();
       }, patient).catch((error: unknown) => failures.push(error));
   };
   await Promise.all(Array.from({ length: partsAtOnce }, worker));

@@ -1,7 +1,17 @@
 // Tier: ci
 
 import assert from "node:assert/strict";
-import { appendFile, mkdir, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
+import {
+  appendFile,
+  cp,
+  mkdir,
+  mkdtemp,
+  readdir,
+  rename,
+  rm,
+  stat,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -261,21 +271,25 @@ describe("a blob store with an S3 bucket", () => {
     }
   });
 
+  const setSecret = (home: string, secretAccessKey: string) =>
+    writeFile(
+      join(home, "config", "keys", "s3.json"),
+      JSON.stringify({ accessKeyId: server.accessKey, secretAccessKey }),
+      { mode: 0o600 },
+    );
+
+  async function useBucket(home: string): Promise<void> {
+    await setSecret(home, server.secretKey);
+    const s3 = `{ endpoint = "${server.endpoint}", bucket = "content" }`;
+    await appendFile(join(home, "config", "config.toml"), `\n[blobs]\ns3 = ${s3}\ncache = "0"\n`);
+  }
+
   test("a host whose credentials are revoked says so, and serves content from its peers", async () => {
     const net = await startNet({ writers: 1, readers: 1 });
     try {
       const reader = net.host("r0");
-      const config = join(reader.host.home, "config");
-      const setSecret = (secretAccessKey: string) =>
-        writeFile(
-          join(config, "keys", "s3.json"),
-          JSON.stringify({ accessKeyId: server.accessKey, secretAccessKey }),
-          { mode: 0o600 },
-        );
       await reader.end();
-      await setSecret(server.secretKey);
-      const s3 = `{ endpoint = "${server.endpoint}", bucket = "content" }`;
-      await appendFile(join(config, "config.toml"), `\n[blobs]\ns3 = ${s3}\ncache = "0"\n`);
+      await useBucket(reader.host.home);
       await reader.start();
       const bytes = bytesOf(99, 1_000_000);
       await mkdir(join(net.directory, "work"));
@@ -284,13 +298,50 @@ describe("a blob store with an S3 bucket", () => {
       const path = largePath(join(reader.host.home, "data"), digestOf(bytes));
       const isEvicted = async () => (await stat(path).catch(() => undefined))?.blocks === 0;
       await until(isEvicted, 60_000, "the file is evicted");
-      await setSecret("revoked");
+      await setSecret(reader.host.home, "revoked");
       assert.equal((await fetch(`${reader.http}/data/file`)).status, 503);
       const { stdout } = await smalti(["check"], { home: reader.host.home });
       assert.match(stdout, /bucket-failing/);
       const isServed = async (): Promise<boolean> =>
         Buffer.from(await (await fetch(`${reader.http}/data/file`)).arrayBuffer()).equals(bytes);
       await until(isServed, 60_000, "the file has come from the writer");
+    } finally {
+      await net.stop();
+    }
+  });
+
+  test("a backup from the time of an erasure deletes no file whose takedown was lifted", async () => {
+    const net = await startNet({ writers: 1, readers: 1 });
+    try {
+      const [reader, writer] = [net.host("r0"), net.host("w0")];
+      const { home } = reader.host;
+      const [data, backup] = [join(home, "data"), join(net.directory, "backup")];
+      await reader.end();
+      await useBucket(home);
+      await appendFile(join(home, "config", "config.toml"), "[takedowns]\nerase_after_s = 0\n");
+      await reader.start();
+      const bytes = bytesOf(98, 1_000_000);
+      const isInBucket = async () =>
+        (await (await server.request("content?list-type=2")).text()).includes(digestOf(bytes));
+      await mkdir(join(net.directory, "work"));
+      await writeFile(join(net.directory, "work", "file"), bytes);
+      await net.must("publish", join(net.directory, "work"), "data");
+      await until(isInBucket, 60_000, "the file is uploaded");
+      await net.must("takedown", "data/file", "--reason", "mistake");
+      await until(async () => !(await isInBucket()), 60_000, "the file is erased");
+      await smalti(["blobs", "migrate", "s3"], { home });
+      await reader.end();
+      await cp(data, backup, { recursive: true });
+      await reader.start();
+      await net.must("takedown", "lift", "data/file", "--reason", "mistake");
+      await until(isInBucket, 60_000, "the file is uploaded again");
+      await Promise.all([reader.end(), writer.end()]);
+      await rm(data, { recursive: true });
+      await rename(backup, data);
+      await reader.start();
+      // The command waits for the comparison of bucket and index.
+      assert.equal((await smalti(["blobs", "migrate", "s3"], { home })).code, 0);
+      assert.ok(await isInBucket());
     } finally {
       await net.stop();
     }

@@ -114,6 +114,8 @@ describe("takedowns in running hosts", () => {
     assert.equal(await statusOf(reviewing, byHash(small)), 451);
     assert.equal(await statusOf(reviewing, "/a/large"), 200);
     await reviewing.end("SIGTERM").then(() => reviewing.start());
+    // It erases only once it knows that it has caught up.
+    await publishFiles(net, "after-start", { ok: "ok" });
     const isErased = async () => (await filesContaining(reviewing.host.home, small)).length === 0;
     await until(isErased, 30_000, "the content is erased");
   });

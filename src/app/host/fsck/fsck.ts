@@ -111,7 +111,7 @@ async function checkStopped(
     const takedowns = new WithheldContent(archive, choices, () => newest?.height ?? 0);
     blobs.erasure.refuse(
       (digest) => takedowns.isWithheldEverywhere(digest) && blobs.state(digest) !== "suspect",
-      (digest) => takedownVerdict(state, digest),
+      (digest) => takedownVerdict(digest, state),
     );
     const report = await checkData({
       state,

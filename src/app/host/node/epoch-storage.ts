@@ -16,7 +16,7 @@ import {
   SourceKeys,
   type Tickets,
 } from "../sync/index.ts";
-import { takedownVerdict, WithheldContent } from "../takedown/index.ts";
+import { ErasureGate, takedownVerdict, WithheldContent } from "../takedown/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import type { HostContext } from "./host-context.ts";
 import { openCopies } from "./open-copies.ts";
@@ -42,6 +42,7 @@ export interface EpochStorage {
   readonly tasks: RetryingTasks;
   readonly content: ContentManager;
   readonly takedowns: WithheldContent;
+  readonly erasureGate: ErasureGate;
   readonly decryptor: EmbargoDecryptor;
   readonly files: FileIndex;
   /** The newest certified checkpoints, and which of them is served. */
@@ -167,10 +168,6 @@ export function openEpochStorage(
       ),
     notifier,
   });
-  store.blobs.erasure.refuse(
-    (digest) => takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest),
-    (digest) => takedownVerdict(state, digest),
-  );
   const content: ContentManager = new ContentManager({
     takedowns,
     decryptedContent: (update) => decryptor.whenDecrypted(update),
@@ -198,6 +195,11 @@ export function openEpochStorage(
     },
   });
   const heads = new Heads(network, archive.checkpoints(), content.height);
+  const erasureGate = new ErasureGate(heads);
+  store.blobs.erasure.refuse(
+    (digest) => takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest),
+    (digest) => takedownVerdict(digest, state, erasureGate),
+  );
   const files = new FileIndex({
     state,
     archive,
@@ -229,6 +231,7 @@ export function openEpochStorage(
     tasks,
     content,
     takedowns,
+    erasureGate,
     decryptor,
     files,
     heads,

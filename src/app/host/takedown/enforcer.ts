@@ -12,6 +12,7 @@ import type { Config } from "../config/index.ts";
 import type { HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { type ContentUsesDeps, withContentUses } from "./content-uses.ts";
+import type { ErasureGate } from "./erasure-gate.ts";
 
 /** Interval between passes without a new notice, milliseconds. A transfer may have stored a withheld blob again. */
 const passEveryMs = 20_000;
@@ -45,19 +46,21 @@ function readRecord(state: HostStore["state"], digest: Digest): WithheldRecord |
   return { sinceMs: readBigEndian(bytes, 0, 6), causes: Buffer.from(bytes).toString("utf8", 6) };
 }
 
-/** Returns what the enforcer has decided on a blob. */
+/** Returns what the enforcer has decided on a blob. An erased one counts as hidden until the gate opens. */
 export function takedownVerdict(
-  state: HostStore["state"],
   digest: Digest,
+  state: HostStore["state"],
+  gate?: ErasureGate,
 ): "none" | "hidden" | "erased" {
   const record = readRecord(state, digest);
   if (record === undefined) return "none";
-  return record.sinceMs === 0 ? "erased" : "hidden";
+  return record.sinceMs === 0 && gate?.isOpen === true ? "erased" : "hidden";
 }
 
 interface EnforcerDeps extends ContentUsesDeps {
   readonly config: Pick<Config, "takedowns">;
   readonly store: Pick<HostStore, "state" | "blobs" | "recoveredUntil">;
+  readonly erasureGate: ErasureGate;
   readonly notifier: Notifier;
   readonly log: Log;
   /** Closes the uploads and relays that would publish one of these blobs where it is taken down. */
@@ -120,6 +123,7 @@ export class TakedownEnforcer implements Service {
     await this.apply();
     const ever = Number.POSITIVE_INFINITY;
     if (isDry) return this.#hiddenBefore(ever).length;
+    this.#deps.erasureGate.open();
     // A transfer that began before the notice may have reached a blob only after its erasure.
     const unreserved = this.#recorded().filter((digest) => !this.#deps.isReserved(digest));
     if (unreserved.length > 0)
@@ -128,16 +132,18 @@ export class TakedownEnforcer implements Service {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { notifier, takedowns } = this.#deps;
+    const { erasureGate, notifier, takedowns } = this.#deps;
     while (!signal.aborted && !notifier.isClosed) {
       try {
         const { root } = takedowns;
-        const isReplaying = this.#isReplaying;
+        const [isReplaying, mayOpen] = [this.#isReplaying, this.#mayOpenGate];
         const waitMs = isReplaying
           ? passEveryMs
-          : await this.#passes.run(() => this.#pass({ mayDefer: true }));
-        if (!isReplaying) this.#eraseIfDue();
-        const hasNews = (): boolean => takedowns.root !== root || this.#isReplaying !== isReplaying;
+          : await this.#passes.run(() => this.#pass({ mayDefer: !mayOpen }));
+        if (mayOpen) erasureGate.open();
+        if (!isReplaying && erasureGate.isOpen) this.#eraseIfDue();
+        const hasNews = (): boolean =>
+          takedowns.root !== root || this.#isReplaying !== isReplaying || this.#mayOpenGate;
         await notifier.pauseUntil(hasNews, { ms: waitMs, signal });
       } catch (error) {
         this.#report(error, "cannot apply takedowns; retrying");
@@ -153,6 +159,11 @@ export class TakedownEnforcer implements Service {
   /** The rest of the write-ahead log may lift a notice, or need its content in another tree. */
   get #isReplaying(): boolean {
     return this.#deps.role.state.commit.index < this.#deps.store.recoveredUntil;
+  }
+
+  get #mayOpenGate(): boolean {
+    const { erasureGate, takedowns } = this.#deps;
+    return !erasureGate.isOpen && !this.#isReplaying && erasureGate.isCurrent(takedowns.height);
   }
 
   /** Returns the time until the next pass, milliseconds. */

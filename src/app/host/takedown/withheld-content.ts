@@ -42,8 +42,19 @@ export class WithheldContent implements TakedownFilter, ServedTakedowns {
 
   /** The root of the tree of notices; `undefined` if there is none. */
   get root(): Digest | undefined {
+    this.#refresh();
+    return this.#root;
+  }
+
+  /** The height whose notices apply. */
+  get height(): number {
+    this.#refresh();
+    return this.#height;
+  }
+
+  #refresh(): void {
     const newest = this.#newest();
-    if (newest === this.#height) return this.#root;
+    if (newest === this.#height) return;
     // The height that was executed last may not be stored yet.
     const stored = this.#archive.height(newest);
     const [record] = stored === undefined ? this.#archive.heights(newest) : [stored];
@@ -51,7 +62,6 @@ export class WithheldContent implements TakedownFilter, ServedTakedowns {
     const root = tree?.kind === "directory" ? tree.root : undefined;
     if (root !== this.#root) this.#directories = this.#archive.directories.remembering();
     [this.#height, this.#root] = [record?.height ?? 0, root];
-    return root;
   }
 
   get isEmpty(): boolean {
