@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import { proveBase } from "../../app/client/verify/index.ts";
 import { CodedError, equalBytes, limits } from "../../core/base/index.ts";
 import type { JoinRequest, Member } from "../../core/committee/index.ts";
@@ -86,27 +87,34 @@ function refuseOtherHosts({ configuration }: Refounding, { kept, requests }: Nam
     throw doNotSign("has other writers than your arguments name");
 }
 
-/** The author may have left out offers, so this asks those writers that the draft keeps with their old entries. */
+/** The author may have left out offers, or used earlier ones, so this asks the kept writers. */
 async function withheldOffers(
   { kept }: NamedWriters,
   draft: Refounding,
   context: SigningContext,
 ): Promise<readonly string[]> {
-  const unchanged = kept.filter(({ nodeKey }) =>
-    draft.joining.every(({ member }) => member.nodeKey !== nodeKey),
+  const draftedOf = ({ nodeKey }: Member): Member | undefined =>
+    draft.joining.find(({ member }) => member.nodeKey === nodeKey)?.member;
+  const writers = await askKeptWriters(kept, context);
+  const absent = writers.flatMap(({ member, obstacle }) =>
+    draftedOf(member) === undefined ? (obstacle ?? []) : [],
   );
-  const writers = await askKeptWriters(unchanged, context);
-  const absent = writers.flatMap(({ obstacle }) => obstacle ?? []);
-  const offering = writers.filter(({ offer }) => offer !== undefined);
   return [
-    ...offering.map(
-      ({ member }) =>
-        `that ${member.name} should keep its old keys and addresses, although it offers new ones`,
-    ),
+    ...writers.flatMap(({ member, offer }) => offerClaims(draftedOf(member), offer?.member)),
     ...(hasQuorumWithout(draft, absent.length)
       ? []
       : [`that the new committee has a quorum, although ${absent.join(". ")}`]),
   ];
+}
+
+function offerClaims(drafted: Member | undefined, offered: Member | undefined): readonly string[] {
+  if (offered === undefined || isDeepStrictEqual(drafted, offered)) return [];
+  const { name, http, address } = offered;
+  return drafted === undefined
+    ? [`that ${name} should keep its old keys and addresses, although it offers new ones`]
+    : [
+        `that an earlier offer of ${name} still holds, although it now offers another, at ${http} and ${address}`,
+      ];
 }
 
 function memberText(

@@ -191,6 +191,11 @@ function warnOfUnusedAddresses({ config, log }: HostContext, { configuration }: 
       log.warn({ name: peer.name }, "a [[peer]] names no writer; correct or remove it");
     else if (address === member.address && http === member.http)
       log.warn({ name: peer.name }, "the committee has the addresses of this [[peer]]; remove it");
+    else
+      log.warn(
+        { name: peer.name, address, committee: member.address },
+        "a [[peer]] replaces the addresses of this writer; remove it if another host now has the name",
+      );
   }
 }
 
