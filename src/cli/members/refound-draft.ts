@@ -162,7 +162,7 @@ export async function refuseAlive({ trust, options }: Omit<SigningContext, "keys
   if (signing.length < network.quorum) return;
   throw new CodedError(
     "NOT_LOST",
-    `${signing.join(", ")} respond and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace WRITER REQUEST, then smalti epoch end; if they cannot reach one another, give them their addresses with [[peer]], or add --although-alive`,
+    `${signing.join(", ")} respond and sign: that is a quorum, so the committee is not lost; replace the others with smalti member replace WRITER REQUEST, then smalti epoch end; if they cannot reach one another, give them their addresses with [[peer]], or add --although-alive; add that also if too few of them have registers`,
   );
 }
 

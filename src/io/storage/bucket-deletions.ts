@@ -53,16 +53,14 @@ export class BucketDeletions {
     const { oldVersions } = this.#deps;
     this.#requests.served = this.#requests.all;
     const { due, obstacle } = await this.#uploadCopies();
-    try {
-      await this.#deleteAll(due);
-      const refusal = await oldVersions.sweep();
-      this.problem = obstacle ?? refusal;
-    } catch (error) {
-      this.problem = `removed files are still in the bucket: ${messageOf(error)}`;
-    }
+    const failure = await this.#deleteAll(due).catch(
+      (error: unknown) => `removed files are still in the bucket: ${messageOf(error)}`,
+    );
+    const refusal = await oldVersions.sweep();
+    this.problem = failure ?? obstacle ?? refusal;
   }
 
-  async #deleteAll(duePacks: ReadonlySet<string>): Promise<void> {
+  async #deleteAll(duePacks: ReadonlySet<string>): Promise<undefined> {
     const { index, signal } = this.#deps;
     for (const [name, size] of index.entriesWrapping(this.#cursor)) {
       if (signal.aborted) return;

@@ -179,7 +179,9 @@ export class Periods {
       ({ since, until }) => until > previous.entered && previous.periods.at(-1)?.since !== since,
     );
     const periods = newRuns.map(({ since }): WriterPeriod => {
-      if (lostEpoch !== undefined) return { since, sourceEpoch: lostEpoch, isReady: false };
+      // A host that returns needs what was written while it was away.
+      if (lostEpoch !== undefined)
+        return { since, sourceEpoch: Math.max(lostEpoch, since - 1), isReady: false };
       // The first writers of the network start without registers.
       return { since, sourceEpoch: Math.max(0, since - 1), isReady: since === 0 };
     });

@@ -20,6 +20,8 @@ const passEveryMs = 20_000;
 const retryMs = 2000;
 /** A search for uses, or an erasure, is repeated at the earliest after this multiple of its duration. */
 const pauseFactor = 100;
+/** The same after a failure, whose duration may be that of an outage. */
+const retryPauseFactor = 2;
 /** Any search waits for this multiple of the duration of the last one. Each publisher can cause many. */
 const searchPauseFactor = 10;
 /** How long an operator's erasure waits for arriving deltas, whose base may be withheld, milliseconds. */
@@ -274,11 +276,16 @@ export class TakedownEnforcer implements Service {
     const startedMs = performance.now();
     if (startedMs < this.#nextErasureMs) return;
     this.#nextErasureMs = Number.POSITIVE_INFINITY;
-    void this.#erase(Date.now() - this.#deps.config.takedowns.erase_after_s * 1000)
-      .catch((error: unknown) => this.#report(error, "cannot erase withheld content; retrying"))
-      .finally(() => {
-        this.#nextErasureMs = startedMs + pauseFactor * (performance.now() - startedMs);
-      });
+    const pause = (factor: number): void => {
+      this.#nextErasureMs = startedMs + factor * (performance.now() - startedMs);
+    };
+    this.#erase(Date.now() - this.#deps.config.takedowns.erase_after_s * 1000).then(
+      () => pause(pauseFactor),
+      (error: unknown) => {
+        this.#report(error, "cannot erase withheld content; retrying");
+        pause(retryPauseFactor);
+      },
+    );
   }
 
   /** Only the time for which this host has run counts towards an erasure, so that a wrong clock cannot hasten it. */

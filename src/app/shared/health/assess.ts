@@ -189,21 +189,24 @@ function* dataFindings(
       `height ${height} is served by only ${current} of ${n} writers; ${quorum} are needed`,
       "cure the warnings about the writers",
     );
-  for (const [symptom, code, text] of [
+  for (const [symptom, code, text, lastResort] of [
     [
       "content-damaged",
       "content-at-risk",
       "has lost content, and too few other writers are intact",
+      "",
     ],
     [
       "registers-missing",
       "registers-unavailable",
       "serves no registers, and too few other writers do",
+      "; if those hosts or their data are lost: smalti epoch refound --although-alive",
     ],
   ] as const) {
     const affected = writers.filter(({ symptoms }) => symptoms.some((one) => one.code === symptom));
     const { cure } = kindOfSymptom({ code: symptom, evidence: "" });
     if (writers.length - affected.length < quorum)
-      for (const { name } of affected) yield conclusion(code, `${name} ${text}`, cure, name);
+      for (const { name } of affected)
+        yield conclusion(code, `${name} ${text}`, cure + lastResort, name);
   }
 }
