@@ -16,6 +16,7 @@ interface EpochEntry {
   readonly replica: RegisterReplica;
   /** `undefined` if the host signs nothing in this epoch, as during a replay. */
   readonly writer: RegisterWriterIdentity | undefined;
+  readonly isMember: boolean;
   /** Whether the host's other data are complete. */
   readonly isIntact: boolean;
   /** Whether this process has been a writer in an earlier epoch. */
@@ -65,19 +66,20 @@ export async function lacksOnlyCopy({
   return true;
 }
 
-/** Enters the epoch. A store that is not current becomes so before its first response. */
+/** Enters the epoch. A store that is not current becomes so when it has recovered, or before its first response. */
 export async function enterWithStore(
-  { network, place, store, replica, writer, isIntact, role, log, fatal }: EpochEntry,
+  { network, place, store, replica, writer, isMember, isIntact, role, log, fatal }: EpochEntry,
   state: StoreState,
   retryWhileFull: (write: () => Promise<void>) => Promise<void>,
 ): Promise<void> {
   if (state === "lost") renewId(store);
   // Earlier releases ran with read-only keys.
   const warn = (err: unknown): void => log.warn({ err }, "cannot record the store of registers");
-  const recordServing = (): Promise<void> => place.recordServing(network.epoch).catch(warn);
+  const recordServing = async (): Promise<void> =>
+    writer && place.recordServing(network.epoch).catch(warn);
   const isDoubted =
     writer !== undefined && state === "current" && (await place.keepDoubt(!isIntact));
-  if (writer !== undefined && state === "current" && !isDoubted) await recordServing();
+  if (state === "current" && !isDoubted) await recordServing();
   let activation: Promise<void> | undefined;
   const activate = (): Promise<void> => {
     activation ??= retryWhileFull(() => recordServing().then(() => place.makeCurrent(store))).catch(
@@ -101,7 +103,7 @@ export async function enterWithStore(
     servedEpoch: await place.servedEpoch(),
     onConfirmed: () => recordServing().then(() => place.clearDoubt().catch(() => undefined)),
     rules: role.state,
-    activate: writer !== undefined && state !== "current" ? activate : undefined,
+    activate: state === "current" || (isMember && writer === undefined) ? undefined : activate,
   });
   if (!(await place.hasMarker())) await place.mark();
   if (writer === undefined || state !== "current") return;
