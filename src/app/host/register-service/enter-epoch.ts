@@ -77,8 +77,9 @@ export async function enterWithStore(
   const warn = (err: unknown): void => log.warn({ err }, "cannot record the store of registers");
   const recordServing = async (): Promise<void> =>
     writer && place.recordServing(network.epoch).catch(warn);
+  const isReplaying = isMember && writer === undefined;
   const isDoubted =
-    writer !== undefined && state === "current" && (await place.keepDoubt(!isIntact));
+    state === "current" && !isReplaying && (await place.keepDoubt(store, isMember && !isIntact));
   if (state === "current" && !isDoubted) await recordServing();
   let activation: Promise<void> | undefined;
   const activate = (): Promise<void> => {
@@ -103,10 +104,12 @@ export async function enterWithStore(
     servedEpoch: await place.servedEpoch(),
     onConfirmed: () => recordServing().then(() => place.clearDoubt().catch(() => undefined)),
     rules: role.state,
-    activate: state === "current" || (isMember && writer === undefined) ? undefined : activate,
+    activate: state === "current" || isReplaying ? undefined : activate,
   });
   if (!(await place.hasMarker())) await place.mark();
-  if (writer === undefined || state !== "current") return;
-  if ((await place.hasId()) && !(await place.hasConsent())) return;
-  await place.makeCurrent(store).catch(warn);
+  if (writer !== undefined && state === "current" && (await needsRecord(place)))
+    await place.makeCurrent(store).catch(warn);
 }
+
+const needsRecord = async (place: StorePlace): Promise<boolean> =>
+  !(await place.hasId()) || place.hasConsent();

@@ -123,7 +123,16 @@ export class RegisterService implements Service {
     const writer =
       self === undefined ? undefined : await loadWriterIdentity(network, self, keysDirectory);
     const store = defined(this.#store, "the store is open");
-    const entry = { ...deps, place, store, replica: this.#host, writer, isMember, isIntact, hasAdvanced };
+    const entry = {
+      ...deps,
+      place,
+      store,
+      replica: this.#host,
+      writer,
+      isMember,
+      isIntact,
+      hasAdvanced,
+    };
     const state = await stateOfStore(entry);
     if (state === "lost" && isMember && (await lacksOnlyCopy(entry))) return this.#close();
     await enterWithStore(entry, state, (write) => this.#reserve.retryWhileFull(write));

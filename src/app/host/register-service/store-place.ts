@@ -52,10 +52,13 @@ export class StorePlace {
     return replaceFile(this.#marker, "");
   }
 
-  /** Records a new doubt durably. Returns whether there is one, from this start or an earlier one. */
-  async keepDoubt(isNew: boolean): Promise<boolean> {
-    const isKnown = await exists(this.#doubt);
-    if (isNew && !isKnown) await replaceFile(this.#doubt, "");
+  /** Records a new doubt about a store durably. Returns whether there is one, from this start or an earlier one. */
+  async keepDoubt(store: StateStore, isNew: boolean): Promise<boolean> {
+    const own = `store ${Buffer.from(idOf(store))}`;
+    const text = await unlessAbsent(this.#doubt, (path) => readFile(path, "utf8"));
+    // Earlier releases did not name the store.
+    const isKnown = text === own || text === "";
+    if (isNew && !isKnown) await replaceFile(this.#doubt, own);
     return isNew || isKnown;
   }
 
