@@ -84,10 +84,19 @@ export async function benchPackages(count: number, times: number): Promise<reado
       "publish one small signed file": [...smalti, "publish", at("Release"), "small"],
       [`add one to ${count}`]: [...smalti, "add", "repo", at("next.deb")],
       "the same with reprepro": [...reprepro, at("next.deb")],
+      "promote one to a suite of that size": [
+        ...smalti,
+        "repo",
+        "promote",
+        "repo",
+        "new",
+        "stable",
+      ],
     }).map(([task, command]) => ({ task, command, runs: [] as (readonly [number, number])[] }));
     for (let i = count; i < count + times; i++) {
       await put(at("Release"), `Suite: s${i}\n`);
       await put(at("next.deb"), readFileSync(await deb(i)));
+      await run([...smalti, "add", "repo", await deb(i + times), "--suite", "new"]);
       for (const { command, runs } of tasks) runs.push(await run(command));
     }
     const workHash =

@@ -55,12 +55,29 @@ export {
   type WrittenRegister,
   writeRegisterReceipt,
 } from "./app/client/registers/index.ts";
+export type {
+  ListedPackage,
+  PackageSelection,
+  Promotion,
+  SettingsChange,
+  Yank,
+} from "./app/client/repository/index.ts";
 export {
   type AddPackagesOptions,
   addPackages,
+  addUploads,
+  adoptRepository,
+  configureRepository,
+  listPackages,
   type PublishDirectoryOptions,
   type PublishDirectoryResult,
+  promotePackages,
+  prunePackages,
   publishDirectory,
+  type RepositoryOptions,
+  removePackages,
+  repositorySettings,
+  yankRelease,
 } from "./app/client/update/index.ts";
 export {
   AbsentError,
@@ -93,6 +110,7 @@ export {
   parseGenesis,
 } from "./app/shared/genesis/index.ts";
 export { ServerError } from "./app/shared/http/index.ts";
+export type { RepositorySettings } from "./app/shared/repository-layout/index.ts";
 export type { Genesis } from "./core/committee/index.ts";
 export { Ed25519Verifier, type Signer, type Verifier } from "./core/crypto/index.ts";
 export {

@@ -1,14 +1,14 @@
 // Bugs in package repositories.
 export const repositoryMutants = [
   {
-    file: "app/client/repository/repository-edit.js",
-    find: "await refuseOtherBytes(path, leaf.digest, this.files);",
-    put: "",
+    file: "app/shared/packages/permanence.js",
+    find: "throw versionExistsError(other.path, other.how);",
+    put: ";",
     says: "a repository: a version changes its bytes",
   },
   {
-    file: "app/client/repository/repository-edit.js",
-    find: "await this.write(removedPath(path), removalRecord(leaf.digest));",
+    file: "app/client/repository/removals.js",
+    find: "await edit.write(removedPath(path), removalRecord(leaf.digest));",
     put: ";",
     says: "a repository: a removed version is forgotten",
   },
@@ -36,4 +36,31 @@ export const repositoryMutants = [
     put: "true",
     says: "a repository: a rollback restores an earlier date",
   },
-].map((mutant) => ({ ...mutant, test: "system/trees/repository", isBundled: true }));
+  {
+    file: "app/client/update/update-tree.js",
+    find: "plan.total > 0 && changes.repository === undefined",
+    put: "false",
+    says: "a repository: a copy damages an index",
+  },
+  {
+    file: "app/client/repository/admission.js",
+    find: "if (recorded !== undefined)",
+    put: "if (false)",
+    says: "a repository: a suite forgets the bytes of a version",
+    test: "system/trees/repository-model",
+  },
+  {
+    file: "app/host/gateway/repositories/fallback-registry.js",
+    find: "[...paths, ...paths.map(removedPath)]",
+    put: "paths",
+    says: "a repository: a removed name leads to another registry",
+    test: "system/trees/package-page",
+  },
+  {
+    file: "app/client/upload-registry/registry-server.js",
+    find: "!hasToken(request, token)",
+    put: "false",
+    says: "a repository: an upload needs no token",
+    test: "clients/upload-tools",
+  },
+].map((mutant) => ({ test: "system/trees/repository", ...mutant, isBundled: true }));

@@ -36,10 +36,15 @@ export const commandTable: readonly CommandGroup[] = [
         load: async () => (await import("./trees/publish-commands.ts")).publishCommand,
       },
       {
-        usage: "add <tree> <files...>",
+        usage: "add <tree> [files...]",
         description:
           "add .deb, .rpm, npm and Python packages to the repository at TREE or TREE/DIR",
-        load: async () => (await import("./trees/add-command.ts")).addCommand,
+        load: async () => (await import("./repositories/add-command.ts")).addCommand,
+      },
+      {
+        usage: "repo",
+        description: "list, promote, remove and prune packages, or adopt an existing archive",
+        load: async () => (await import("./repositories/repo-commands.ts")).repoCommands,
       },
       {
         usage: "get <target> [to]",

@@ -1,6 +1,6 @@
 import { reportFailure } from "./failure.ts";
 import { parse } from "./program.ts";
-import { addCommand } from "./trees/add-command.ts";
+import { addCommand } from "./repositories/add-command.ts";
 
 /** Runs `add`, as `run.ts` would. */
 export async function run(args: readonly string[]): Promise<void> {

@@ -1,7 +1,7 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -30,9 +30,9 @@ describe(`the commands of ${page.path} work as they are written`, () => {
     const files = {
       "1.deb": debOf("demo", "1.0"),
       "2.deb": debOf("demo", "2.0"),
-      "1.tgz": npmOf("@demo/thing", "1.0.0", { dependencies: { lib: "^1" } }),
+      "1.tgz": npmOf("@demo/thing", "1.0.0", { dependencies: { lib: "^1", leaf: "1" } }),
       "2.tgz": npmOf("lib", "1.0.0"),
-      "demo-1.0-py3-none-any.whl": wheelOf("demo", "1.0"),
+      "demo-1.0-py3-none-any.whl": wheelOf("demo", "1.0", "Requires-Dist: leaf\n"),
       "1.rpm": await rpmOf(join(work, "build"), "demo", "Requires: /opt/lib\n"),
       "2.rpm": await rpmOf(join(work, "build"), "lib"),
     };
@@ -40,6 +40,16 @@ describe(`the commands of ${page.path} work as they are written`, () => {
       await put(join(work, "packages", name), bytes);
     serving = new Serving(work, [...page.next("serve").join().split(" ").slice(2), ...anyPorts]);
     url = new URL(await serving.link()).origin;
+    // The users' usual registry, at which a stranger has taken two of the names.
+    for (const [name, version] of [
+      ["leaf", "1.0.0"],
+      ["lib", "1.9.0"],
+      ["demo", "9.0.0"],
+    ] as const) {
+      await put(join(work, `public/${name}.tgz`), npmOf(name, version));
+      await put(join(work, `public/${name}-${version}-py3-none-any.whl`), wheelOf(name, version));
+    }
+    await outputOf(run(work, ["smalti add public public/*"]));
   });
   after(async () => {
     await serving?.stop();
@@ -65,7 +75,9 @@ describe(`the commands of ${page.path} work as they are written`, () => {
       HOME: cwd,
       CI: "true",
       npm_config_audit: "false",
+      npm_config_registry: `${url}/public/`,
       PIP_CONFIG_FILE: "/dev/null",
+      PIP_INDEX_URL: `${url}/public/simple`,
     };
     return runTool("bash", ["--norc", "-c", script.join("\n")], { cwd, env });
   }
@@ -75,18 +87,26 @@ describe(`the commands of ${page.path} work as they are written`, () => {
   for (const [client, complete, installed] of [
     ["apt", (lines: string) => `${lines}apt-get download demo`, "demo_2.0_all.deb"],
     ["dnf", (lines: string) => `${lines}dnf install -y demo`, "root/opt/lib"],
-    ["npm", (lines: string) => lines.replace("PACKAGE", "@demo/thing"), "node_modules/lib"],
+    ["npm", (lines: string) => lines.replace("PACKAGE", "@demo/thing"), "node_modules/leaf"],
     [
       "npm or pnpm",
       (lines: string) => lines.replace(/npm(.*)PACKAGE/, "pnpm$1@demo/thing"),
       "node_modules/@demo/thing",
     ],
-    ["pip", (lines: string) => lines.replace("PACKAGE", "demo --target out"), "out/demo.py"],
+    [
+      "pip",
+      (lines: string) => lines.replace("PACKAGE", "demo --target out"),
+      "out/demo-1.0.dist-info",
+    ],
   ] as const)
     test(`users of ${client} install with the printed commands`, async () => {
       const cwd = await mkdtemp(join(work, "user-"));
       await put(join(cwd, "package.json"), "{}");
-      await outputOf(run(cwd, [complete(await printed(client))]));
+      const { code, stderr } = await run(cwd, [complete(await printed(client))]);
+      assert.equal(code, 0, stderr);
+      assert.doesNotMatch(stderr, /^(W:|npm warn)/m);
+      if (client === "npm")
+        assert.match(await readFile(join(cwd, "node_modules/lib/package.json"), "utf8"), /1\.0\.0/);
       assert.ok(existsSync(join(cwd, installed)));
     });
 
@@ -95,10 +115,22 @@ describe(`the commands of ${page.path} work as they are written`, () => {
     await outputOf(run(work, [(await printed("apt")).replaceAll("/packages", "/repo")]));
     const listing = await fetch(`${url}/repo/`, { headers: { accept: "text/html" } });
     assert.match(await listing.text(), /npm install --registry/);
+    await put(join(work, "package.json"), '{"name":"tool","version":"1.0.0","files":[]}');
+    const daily = await outputOf(run(work, [...page.next("run"), ...page.next("daily")]));
+    assert.match(daily, /^ tool +1\.0\.0 +npm .* next/m);
     await outputOf(run(work, [...page.next("remove"), "apt-get update", "apt-get download demo"]));
     assert.ok(existsSync(join(work, "demo_1.0_all.deb")));
     await failureOf(run(work, [`npm view --registry ${url}/repo/ @demo/thing`]), 1, /E404/);
     page.assertDone();
+  });
+
+  test("the printed commands still work after the signing key has changed", async () => {
+    const rule = "'packages/dists/*/Release'";
+    const rotation = ["smalti key create second", `smalti key unsign packages ${rule}`];
+    const added = "smalti add packages packages/1.deb --suite later";
+    await outputOf(run(work, [...rotation, `smalti key sign second ${rule}`, added]));
+    const lines = (await printed("apt")).replaceAll("stable", "later");
+    await outputOf(run(await mkdtemp(join(work, "user-")), [lines, "apt-get download demo"]));
   });
 
   test("the repository follows its folder, and skips half a package", async () => {

@@ -36,8 +36,9 @@ function* chosen(): Generator<readonly [number, Walk]> {
 await Promise.all([
   ...allCommands.map(({ load }) => load()),
   import("../../src/app/shared/import/index.ts"),
-  import("tar-stream"),
+  import("tar/parse"),
   import("yauzl"),
+  import("../../src/app/client/update/repository-check.ts"),
   import("../../src/cli/failure.ts"),
   import("../../src/app/client/changes/own-signatures.ts"),
   import("../../src/app/client/changes/linked-signatures.ts"),

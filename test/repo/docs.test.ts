@@ -26,6 +26,7 @@ const others = new Set([
   "SOURCE_DATE_EPOCH",
   "SMALTI_HOME",
   "SMALTI_GENESIS",
+  "SMALTI_GPG_KEY",
   "SMALTI_KEY",
   "SMALTI_MIRROR_TREES",
   "SMALTI_STATE",

@@ -37,6 +37,8 @@ export const packages = {
   "ssh-keygen": ["openssh-client"],
   caddy: ["caddy"],
   reprepro: ["reprepro"],
+  aptly: ["aptly"],
+  twine: ["twine"],
   time: ["time"],
   rclone: ["rclone"],
   rsync: ["rsync"],
@@ -110,7 +112,7 @@ function install(wanted: readonly string[]): void {
 }
 
 /** Tool → its package on conda-forge. Debian has none of these. */
-const condaPackages = { weed: "seaweedfs" } as const;
+const condaPackages = { weed: "seaweedfs", uv: "uv" } as const;
 
 /** Returns the command of a tool. If it is missing, micromamba installs it below `node_modules`. */
 export function needCondaTool(tool: keyof typeof condaPackages): string {

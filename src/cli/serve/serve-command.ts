@@ -3,6 +3,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { resolveDirectory } from "../../app/client/local/index.ts";
+import { PackageFolder } from "../../app/client/repository/index.ts";
 import { TreeGuard } from "../../app/client/watch/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
@@ -10,8 +11,9 @@ import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { runHost } from "../hosts/run-host.ts";
 import type { CommonOptions } from "../lib/context.ts";
 import { homeDirectory, openClient, secondsFlag, withHome } from "../lib/context.ts";
+import { gpgKeyOption } from "../lib/gpg-key-flag.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
-import { exitCodeOf, exitCodes } from "../lib/output.ts";
+import { exitCodeOf, exitCodes, printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { loadNewestTrust } from "../members/change.ts";
 import { withSelection } from "../trees/filter-flags.ts";
@@ -29,6 +31,7 @@ const retryMs = { first: 2000, max: 60_000 };
 interface ServeFlags extends PublishFlags, HomeFlags {
   readonly watch?: true;
   readonly packages?: true;
+  readonly suiteFolders?: true;
   /** Seconds. */
   readonly quietTime?: number;
 }
@@ -43,6 +46,8 @@ export function serveCommand(program: Command): void {
       "--packages",
       "make a signed repository of the .deb, .rpm, npm and Python packages in the directory",
     )
+    .option("--suite-folders", "with --packages, each folder of the directory is a suite for apt")
+    .addOption(gpgKeyOption())
     .option("--watch", "keep publishing the directory when it changes")
     .option(
       "--quiet-time <time>",
@@ -101,6 +106,8 @@ async function serve(
     !(options.watch && options.quietTime >= 1 && options.quietTime <= 86_400)
   )
     throw new ConfigError("USAGE", "--quiet-time needs --watch, and takes 1s to 1d");
+  if ((options.suiteFolders ?? options.gpgKey) && !options.packages)
+    throw new ConfigError("USAGE", "--suite-folders and --gpg-key need --packages");
   const prepared = await prepareHome(home, tree, options);
   // An interrupted publication raises its signal again, which must not kill the host while it closes its files.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
@@ -136,7 +143,8 @@ async function publishThrough(
       from: writers.map((writer) => (writer.nodeKey === nodeKey ? url : writer.http)),
     };
   };
-  const repository = new ServedRepository(directory, tree, current);
+  const folder = new PackageFolder(directory, printStderr, flags.suiteFolders);
+  const repository = new ServedRepository(folder, tree, current);
   const publishWith = async (more: Partial<PublishFlags> = {}): Promise<void> => {
     const all = {
       ...flags,
@@ -146,7 +154,6 @@ async function publishThrough(
       ...more,
     };
     if (flags.packages) return repository.publish(all);
-    if (flags.delete) await repository.refusePlainCopy();
     await publish(directory, tree, all);
   };
   const guard = new TreeGuard({

@@ -1,16 +1,11 @@
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { certifiedPolicy } from "../../app/client/publish/index.ts";
-import { PackageFolder, RepositoryFiles } from "../../app/client/repository/index.ts";
+import { type PackageFolder, RepositoryFiles } from "../../app/client/repository/index.ts";
 import { folderUpdate } from "../../app/client/update/index.ts";
 import { type EpochTrust, newestHeadIfAny } from "../../app/client/verify/index.ts";
-import {
-  describeUsage,
-  markerDirectory,
-  signedPatterns,
-} from "../../app/shared/repository-layout/index.ts";
-import { CodedError, fromHex, shellQuote } from "../../core/base/index.ts";
+import { describeUsage, signedPatterns } from "../../app/shared/repository-layout/index.ts";
+import { fromHex, shellQuote } from "../../core/base/index.ts";
 import type { KeyRule } from "../../core/mirror/index.ts";
 import { isCovered, signingRules } from "../../core/mirror/index.ts";
 import type { CommonOptions } from "../lib/context.ts";
@@ -31,13 +26,10 @@ export class ServedRepository {
   readonly #folder: PackageFolder;
   readonly #tree: string;
   readonly #connect: () => Promise<CommonOptions>;
-  readonly #directory: string;
   #isKeyChecked = false;
-  #isPlain = false;
 
-  constructor(directory: string, tree: string, connect: () => Promise<CommonOptions>) {
-    this.#folder = new PackageFolder(directory, printStderr);
-    this.#directory = directory;
+  constructor(folder: PackageFolder, tree: string, connect: () => Promise<CommonOptions>) {
+    this.#folder = folder;
     this.#tree = tree;
     this.#connect = connect;
   }
@@ -77,18 +69,6 @@ export class ServedRepository {
     return fetchPublicKey(name, options, trust);
   }
 
-  /** Throws USAGE if a plain copy of the folder would delete a repository. */
-  async refusePlainCopy(): Promise<void> {
-    this.#isPlain ||=
-      existsSync(join(this.#directory, markerDirectory)) ||
-      !(await (await this.#files()).entry(markerDirectory));
-    if (!this.#isPlain)
-      throw new CodedError(
-        "USAGE",
-        `the tree ${this.#tree} is a package repository, which a plain copy of the folder would delete; add --packages, or name another tree`,
-      );
-  }
-
   async #files(): Promise<RepositoryFiles> {
     const { client } = await openClient(await this.#connect());
     const head = await newestHeadIfAny(client);
@@ -97,11 +77,10 @@ export class ServedRepository {
 
   async printUsage(mirror: string): Promise<void> {
     const files = await this.#files();
-    const usage = await describeUsage(`${mirror}/${this.#tree}`, this.#tree, (path) =>
-      files.list(path),
-    );
-    for (const { client, lines } of usage)
-      printLine([`users of ${client} run:`, ...lines].join("\n  "));
+    const [url, list] = [`${mirror}/${this.#tree}`, files.list.bind(files)];
+    const usage = await describeUsage({ url, tree: this.#tree, list });
+    for (const { client, lines, note } of usage)
+      printLine([`users of ${client} run:`, ...lines, ...(note ? [`# ${note}`] : [])].join("\n  "));
     if (usage.length === 0)
       printLine("there are no packages yet; the page below will show how to install them");
   }

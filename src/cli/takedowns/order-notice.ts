@@ -1,8 +1,8 @@
 import { certifiedPolicy, fetchRuleContext, submitNotice } from "../../app/client/publish/index.ts";
-import { findVersions } from "../../app/client/repository/index.ts";
+import { findListedCopies, findVersions } from "../../app/client/repository/index.ts";
 import { AbsentError, type MirrorClient, NoticeBoard } from "../../app/client/verify/index.ts";
 import { splitTarget } from "../../app/client/view/index.ts";
-import { CodedError } from "../../core/base/index.ts";
+import { CodedError, type Digest } from "../../core/base/index.ts";
 import {
   isInForce,
   MirroredSet,
@@ -78,11 +78,10 @@ export async function takeDown(argument: string, options: TakedownOptions): Prom
     );
   if (options.output === "json")
     printJson(versions.every((one) => one.path === argument) ? results[0] : results);
-  await removePackages(
-    versions.flatMap((one) => (one.isPresent ? one.path : [])),
-    context.keys,
-    options,
-  );
+  const paths = new Set(versions.flatMap((one) => (one.isPresent ? one.path : [])));
+  for (const { sha256, trees } of results)
+    for (const twin of await findListedCopies({ client, head }, sha256, trees)) paths.add(twin);
+  await removePackages([...paths], context.keys, options);
 }
 
 /** Returns the result as JSON shows it. */
@@ -206,7 +205,7 @@ async function passOn(notice: Takedown, { proposal, dryRun }: TakedownOptions): 
 interface NoticeResult extends Pick<Subject, "path" | "trees"> {
   readonly number: number | null;
   readonly height: number | null;
-  readonly sha256: string;
+  readonly sha256: Digest;
   readonly lifts: number | null;
 }
 

@@ -11,7 +11,20 @@ export async function removePackages(
   keys: SigningKeys,
   options: TakedownOptions,
 ): Promise<void> {
-  if (paths.length === 0) return;
+  const treeOf = (path: string): string => path.slice(0, path.indexOf("/"));
+  for (const tree of new Set(paths.map(treeOf)))
+    await removeFromTree(
+      paths.filter((path) => treeOf(path) === tree),
+      keys,
+      options,
+    );
+}
+
+async function removeFromTree(
+  paths: readonly string[],
+  keys: SigningKeys,
+  options: TakedownOptions,
+): Promise<void> {
   if (options.dryRun === true) return printStderr("the indices would no longer list these files");
   const advice = `the indices still list these files; a publisher removes them with: smalti rm ${paths.map(shellQuote).join(" ")} --max-delete 100%`;
   const loadedKey = keys.find(({ role }) => role === "publisher");

@@ -1,5 +1,6 @@
 import { type Command, Option } from "commander";
 import { withOutput, withTrust } from "../lib/context.ts";
+import { gpgKeyOption } from "../lib/gpg-key-flag.ts";
 import { heightFlag, maxAgeOption, natural } from "../trees/reading.ts";
 import { listNotices } from "./list-notices.ts";
 import { acceptNotice, liftLocally, takeDownLocally } from "./local-takedowns.ts";
@@ -18,6 +19,7 @@ function withSigning(command: Command): Command {
     .option("--sign-with <file...>", "further key files, if several must sign")
     .option("--proposal <file>", "collect signatures in this file until there are enough")
     .addOption(local.conflicts(["key", "signWith", "proposal"]))
+    .addOption(gpgKeyOption())
     .option("--dry-run", "only show what would be done");
 }
 

@@ -3,6 +3,7 @@
 import type { Command } from "commander";
 import { copyUpdate, removalUpdate, rollbackUpdate } from "../../app/client/update/index.ts";
 import { withOutput, withTrust } from "../lib/context.ts";
+import { gpgKeyOption } from "../lib/gpg-key-flag.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { withFilter } from "./filter-flags.ts";
 import { runUpdate, type UpdateFlags } from "./run-update.ts";
@@ -19,6 +20,7 @@ function withEditOptions(command: Command): Command {
 export function rmCommand(program: Command): void {
   withEditOptions(program.command("rm <targets...>"))
     .description("remove files or directories, each a TREE/PATH; earlier heights keep them")
+    .addOption(gpgKeyOption())
     .action((targets: readonly string[], options: UpdateFlags) =>
       runUpdate(removalUpdate(targets, options), options),
     );
@@ -38,6 +40,7 @@ export function cpCommand(program: Command): void {
 export function rollbackCommand(program: Command): void {
   withFilter(withEditOptions(program.command("rollback <target> <height>")))
     .description("restore TREE or TREE/PATH from an earlier height or a snapshot, as a new height")
+    .addOption(gpgKeyOption())
     .action((target: string, at: string, options: UpdateFlags) =>
       runUpdate(rollbackUpdate(target, at, options), options),
     );

@@ -112,10 +112,13 @@ export function importCommand(program: Command): void {
     .option("--component <name...>", "apt: components (default: all)")
     .option("--arch <name...>", "apt: architectures, or source (default: all)")
     .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)")
-    .option("--package <name...>", "npm: NAME or NAME@VERSION; pypi: NAME or NAME==VERSION")
+    .option(
+      "--package <name...>",
+      "npm: NAME[@VERSION]; pypi: NAME[==VERSION]; apt: NAME[=VERSION], with its dependencies",
+    )
     .option(
       "--lock <file>",
-      "npm, pypi: all packages of a package-lock.json, a pinned requirements.txt or a pylock.toml",
+      "npm, pypi: all packages of a lock file of npm, pnpm, Yarn or uv, a pinned requirements.txt or a pylock.toml",
     )
     .addOption(bwlimitOption())
     .action(

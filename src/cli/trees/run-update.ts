@@ -30,6 +30,8 @@ import { reportPendingReasons } from "./waiting-notes.ts";
 
 export interface UpdateFlags extends UpdateOptions, CommonOptions, SelectionFlags {
   readonly receipt?: string;
+  /** `false` for `--no-gpg-key`. */
+  readonly gpgKey?: string | false;
   /** The key, if the command has read it already. */
   readonly loadedKey?: LoadedKey;
   /** Whether to print no result. */
@@ -56,6 +58,7 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
     warn: printStderr,
     onSlip: warnOfSlip,
     latestDateS: sourceDateS,
+    gpgKey: (flags.gpgKey ?? process.env["SMALTI_GPG_KEY"]) || undefined,
     startReading: () => progressBar("reading", "files"),
     onPreview: (plan) => printPlan(plan, flags),
     beforeSending: async ({ tree, total }, { publicKey: publisher }) => {

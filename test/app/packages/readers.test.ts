@@ -93,7 +93,6 @@ const bomb = (name: string): Buffer =>
   Buffer.concat([gzipSync(tarHeader(name, 2 ** 32)), ...Array(1025).fill(zeros)]);
 
 for (const [name, bytes, message] of [
-  ["a.deb", debOf("aa", "1", { fields: "filename: pool/x\n" }), /only an index may have/],
   ["a.deb", debOf("aa", "1", { fields: "\nPackage: bash\n" }), /empty line/],
   ["a.deb", debOf("aa", "1", { fields: "VERSION: 2\n" }), /repeats the field version/],
   ["a.deb", debOf("aa", "1", { fields: "Depends: b (>= \n" }), /depends is invalid/],
@@ -107,6 +106,11 @@ for (const [name, bytes, message] of [
 ] as const)
   test(`${name} is refused: ${message.source}`, () =>
     assert.rejects(inspect(name, bytes), { code: "BAD_PACKAGE", message }));
+
+test("a control file cannot name its own download", async () => {
+  const found = await inspect("a.deb", debOf("aa", "1", { fields: "filename: pool/x\n" }));
+  assert.deepEqual(found?.text.match(/^filename:.*/gim), ["Filename: pool/aa/aa_1_all.deb"]);
+});
 
 test("a package.json cannot name its own download, and another tarball is no package", async () => {
   const found = await inspect(

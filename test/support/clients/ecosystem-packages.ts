@@ -174,8 +174,14 @@ export const go: Ecosystem = {
   },
 };
 
+/** Two versions of Yarn compete for its name in `.bin`. */
 const binOf = (name: string): string =>
-  fileURLToPath(new URL(`../../../../node_modules/.bin/${name}`, import.meta.url));
+  fileURLToPath(
+    new URL(
+      `../../../../node_modules/${name === "yarn" ? "yarn/bin/yarn.js" : `.bin/${name}`}`,
+      import.meta.url,
+    ),
+  );
 
 /** Fetches tarballs from the URL in the packument, not from its registry. */
 export const pnpm: Ecosystem = {

@@ -48,7 +48,9 @@ async function jsonEntries(
 export async function listedPackages(files: RepositoryFiles): Promise<string[]> {
   const leaves = await files.leaves("");
   const names: string[] = [];
-  for (const index of [...leaves.keys()].filter((path) => /\/(Release|index\.json)$/.test(path))) {
+  for (const index of [...leaves.keys()].filter((path) =>
+    /^(?!\.removed).*\/(Release|index\.json)$/.test(path),
+  )) {
     const read = index.endsWith("Release") ? aptEntries : jsonEntries;
     for (const [path = "", digest] of await read(files, index, String(await files.read(index)))) {
       const leaf = leaves.get(path);

@@ -11,6 +11,7 @@ import type { ThresholdKeyRow } from "../../../src/app/shared/api/index.ts";
 import { defined, protocolVersions } from "../../../src/core/base/index.ts";
 import { createKeyFile, loadKeyFile } from "../../../src/io/files/index.ts";
 import { main } from "../../support/cli.ts";
+import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
 import { publishFile, untilProtocol } from "../../support/consensus/protocol.ts";
 import { noEvidence } from "../../support/consensus/signed-blocks.ts";
 import { checkHistory, Load } from "../../support/hosts/load.ts";
@@ -261,6 +262,29 @@ for (const { commit, named, hasShares } of [
       await assertOpens(net, shared.embargo);
     });
   });
+
+test("a repository of 0.4.0 keeps working, and its jobs cannot damage what is new", async (t) => {
+  const net = await startMixed({ writers: 1, readers: 0, protocol: 5 }, () => main);
+  t.after(() => net.stop());
+  const file = async (name: string, bytes: Buffer): Promise<string> =>
+    writeFile(join(net.directory, name), bytes).then(() => join(net.directory, name));
+  const major = (version: string): Promise<string[]> =>
+    Promise.all([
+      file(`${version}.deb`, debOf("aa", version)),
+      file(`${version}.tgz`, npmOf("b", `${version}.0.0`)),
+      file(`c-${version}-py3-none-any.whl`, wheelOf("c", version)),
+    ]);
+  const old = commandsOf(net, "c91f04a4");
+  await old("add", "repo", ...(await major("1")));
+  await net.must("add", "repo", ...(await major("2")));
+  const [deb = "", ...others] = await major("3");
+  await old("add", "repo", deb);
+  for (const one of others) await assert.rejects(old("add", "repo", one), /FOREIGN_INDEX/);
+  assert.doesNotMatch(await net.must("cat", "repo/dists/stable/Release"), /^(Origin|Label):/m);
+  await net.must("add", "new", deb);
+  await assert.rejects(old("add", "new", await file("4.deb", debOf("aa", "4"))), /FOREIGN_INDEX/);
+  assert.equal(JSON.parse(await net.must("repo", "ls", "repo", "-o", "json")).packages.length, 7);
+});
 
 describe("a living network of release c91f04a4", () => {
   const released = (): string => release("c91f04a4").main;

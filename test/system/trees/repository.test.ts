@@ -10,6 +10,7 @@ import {
   updateTree,
 } from "../../../src/app/client/update/index.ts";
 import { sessionOf } from "../../../src/app/client/update/publish-directory.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { listedPackages } from "../../support/clients/listed-packages.ts";
@@ -125,10 +126,21 @@ describe("package repositories", () => {
     assert.doesNotMatch(await net().must("ls", "foreign"), /pool|removed/);
   });
 
-  test("another tool's index does not let a package vanish from under its entry", async () => {
+  test("publish and cp cannot damage a repository", async () => {
     await edit("add", "mixed", await deb("aa"));
-    await edit("publish", await file("Release", Buffer.from("Suite: x")), "mixed/dists/x/");
-    await failureOf(net().run("rm", "mixed/pool"), 1, /FOREIGN_INDEX/);
+    const foreign = await file("Release", Buffer.from("Suite: x"));
+    await failureOf(net().run("publish", foreign, "mixed/dists/x/"), 2, /did not write/);
+    await failureOf(net().run("cp", "mixed/dists/stable", "mixed/dists/y"), 2, /another suite/);
+    const rebuilt = [await deb("aa", "1", "x"), "mixed/pool/aa/aa_1_all.deb"];
+    await failureOf(net().run("publish", ...rebuilt), 9, /VERSION_EXISTS/);
+  });
+
+  test("a takedown by digest reaches the indices of all repositories", async () => {
+    const twin = await deb("twin");
+    for (const target of ["twins/a", "twins/b", "others"]) await edit("add", target, twin);
+    await net().must("takedown", sha256(readFileSync(twin)), "--reason", "malware");
+    const lists = [listed("twins", "a"), listed("twins", "b"), listed("others")];
+    assert.deepEqual((await Promise.all(lists)).flat(), []);
   });
 
   test("a folder removes only the packages whose files it has lost", async () => {
@@ -191,7 +203,11 @@ describe("package repositories", () => {
 
   test("a waiting period hides a removed version at once", async () => {
     await edit("add", "wait", ...(await release(1)), ...(await release(2)));
+    const preview = await net().must("expedite", "wait", "--dry-run");
+    assert.match(preview, /^added +b\/-\/b-2\.0\.0\.tgz$/m);
+    assert.equal((await get("@-7d/wait/b/index.json")).status, 404);
     await net().must("expedite", "wait");
+    assert.match(await net().must("expedite", "wait", "--dry-run"), /gets early: 0$/m);
     await edit("rm", "wait/b/-/b-2.0.0.tgz", "wait/files/c/c-2-py3-none-any.whl");
     const packument = JSON.parse(
       await (

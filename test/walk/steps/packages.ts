@@ -16,9 +16,9 @@ async function maintain(world: World, random: Prng): Promise<void> {
   const tree = pool.tree("packages");
   const [repo, local] = [`${tree}/repo`, await world.tree(new Map([["notes", ""]]))];
   const stamp = String(world.typed.length);
-  const deb = async (name: string, marker = stamp): Promise<string> => {
+  const deb = async (name: string, marker = stamp, version = "1"): Promise<string> => {
     const file = join(local, `${name}${marker}.deb`);
-    await writeFile(file, debOf(name, "1", { marker }));
+    await writeFile(file, debOf(name, version, { marker }));
     return file;
   };
   const edit = async (...args: readonly string[]): Promise<number> =>
@@ -64,6 +64,13 @@ async function maintain(world: World, random: Prng): Promise<void> {
     assert.equal(await listed(last), isTakenDown ? "aa cc dd ee" : "aa bb cc dd ee");
     for (let height = first; height < last; height++) await listed(height);
   }
+  await Promise.all([
+    edit("repo", "promote", repo, "stable", "next", "cc"),
+    edit("add", repo, await deb("cc", `${stamp}y`, "2")),
+    edit("repo", "yank", repo, "ee==1").catch((error) => assert.match(String(error), /NOT_FOUND/)),
+  ]);
+  const pruned = await listed(await edit("repo", "prune", repo, "cc", "--keep", "1"));
+  assert.match(pruned, /cc cc(?! cc)/);
   await edit("rm", repo, "--max-delete", "100%");
   recordFiles(world, tree, new Map());
 }

@@ -71,6 +71,8 @@ export interface PublisherSession {
   readonly loadKey: () => Promise<Pick<LoadedKey, "publicKey" | "signer">>;
   /** The latest date that a generated index may have, POSIX seconds. */
   readonly latestDateS?: () => number | undefined;
+  /** The local GnuPG key with which a repository may have to be signed. */
+  readonly gpgKey?: string | undefined;
   readonly warn: Warn;
   /** Called for a slip in a pattern; possibly several times. */
   readonly onSlip: Warn;

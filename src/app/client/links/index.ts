@@ -6,7 +6,7 @@
 
 export { findMirror, type LinkedMirror, serversFor } from "./find-mirror.ts";
 export { KnownMirrors } from "./known-mirrors.ts";
-export { resolveTarget } from "./link-target.ts";
+export { resolveTarget, writableTarget } from "./link-target.ts";
 export {
   type LinkOptions,
   type OpenedLink,

@@ -1,5 +1,5 @@
 import { posix } from "node:path";
-import { limits } from "../../../core/base/index.ts";
+import { type Digest, limits } from "../../../core/base/index.ts";
 import { isTreeName } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { parsePin, snapshotsTree } from "../../shared/api/index.ts";
@@ -46,6 +46,17 @@ export async function resolveTarget(
   const path = await followSymlinks(client, { head, tree, path: names.join("/") });
   const target = path === "" ? tree : `${tree}/${path}`;
   return new VerifiedView(client, { ...state, target, requested: named, ignoreTakedowns });
+}
+
+/** Returns the `TREE[/PATH]` that a link names for an update. It need not exist yet. Throws USAGE. */
+export function writableTarget(
+  link: Link,
+  mount: Mount & { readonly network: { readonly group: Digest } },
+): string {
+  refuseUnstatedPrefix({ ...link, identity: mount.network.group }, mount);
+  const [tree = ""] = mount.names;
+  if (isTreeName(tree)) return mount.names.filter(Boolean).join("/");
+  throw new ConfigError("USAGE", "the link must name a tree, and no height or snapshot");
 }
 
 /**

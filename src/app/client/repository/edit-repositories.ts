@@ -1,8 +1,12 @@
 // Lets `rm` and `rollback` keep the indices of the repositories that they touch right.
 
 import { CodedError, defined } from "../../../core/base/index.ts";
-import { formatOfPath } from "../../shared/packages/index.ts";
-import { isBookkeeping, markerDirectory } from "../../shared/repository-layout/index.ts";
+import { formatOfPath, isAddedName, type PackageFormat } from "../../shared/packages/index.ts";
+import {
+  isBookkeeping,
+  markerDirectory,
+  removedPath,
+} from "../../shared/repository-layout/index.ts";
 import type { Compare, Remote, Sink, TreeAddress } from "../changes/index.ts";
 import { compareCopy, compareRemoval, fetchHeadAt } from "../changes/index.ts";
 import type { FilterRule } from "../local/index.ts";
@@ -56,11 +60,12 @@ function splitting(
 
 /** Returns the managed paths, and passes the other differences on. */
 async function selectManaged(
-  differences: Iterable<readonly [string, OrderedDifference]>,
+  differences: Differences,
   paths: ManagedPaths,
   into: Sink,
 ): Promise<ReadonlyMap<string, ManagedPath>> {
   const managed = new Map<string, ManagedPath>();
+  await paths.prepare(differences.keys());
   for (const [path, difference] of differences) {
     const found = await paths.describe(path);
     if (found === undefined) into.push(difference);
@@ -87,9 +92,21 @@ export function compareRemovalWithIndices(addresses: readonly TreeAddress[]): Co
         throw partOfIndex(path);
       await edit.drop(path);
     }
+    for (const [index, { format }] of indices) await keepAddedName(edit, index, format);
     const packages = [...managed].filter(([, { entryPoint }]) => entryPoint === undefined);
-    for (const [path] of packages) await edit.remove(path);
+    for (const [path] of packages) edit.removals.removeFile(path);
   });
+}
+
+/** An index that goes with its directory no longer tells that its name was added here. */
+async function keepAddedName(
+  edit: RepositoryEdit,
+  index: string,
+  format: PackageFormat,
+): Promise<void> {
+  if (format.merge === undefined || !format.indexPath.test(index)) return;
+  if (await isAddedName(index, () => false, edit.files))
+    await edit.write(removedPath(index), new Uint8Array(0));
 }
 
 /** Restores a path from a height or a snapshot. Indices get their old entries, with a current date. */
@@ -111,7 +128,7 @@ export function compareRollback(
         head: await fetchHeadAt(remote.client, newest, at),
       });
       const managed = await selectManaged(
-        [...differences].filter(([path]) => !isBookkeeping(path)),
+        new Map([...differences].filter(([path]) => !isBookkeeping(path))),
         new ManagedPaths(edit.files, old),
         into,
       );

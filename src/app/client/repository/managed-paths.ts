@@ -1,7 +1,8 @@
 import { hasCode } from "../../../core/base/index.ts";
 import type { PackageFormat } from "../../shared/packages/index.ts";
-import { formatOfPath, packageFormats } from "../../shared/packages/index.ts";
+import { formatOfAdoptedPath, formatOfPath, packageFormats } from "../../shared/packages/index.ts";
 import { markerDirectory } from "../../shared/repository-layout/index.ts";
+import { findHolders } from "./listings.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
 
 /** A package, or a generated file, whose indices smalti has written. */
@@ -17,9 +18,20 @@ export class ManagedPaths {
   readonly #states: readonly RepositoryFiles[];
   /** The indices that have been read in all states. Bound: those of one command. */
   readonly #own = new Set<string>();
+  /** Bound: the paths of one command. */
+  readonly #adopted = new Set<string>();
 
   constructor(...states: readonly RepositoryFiles[]) {
     this.#states = states;
+  }
+
+  /** Finds out which of some paths an adopted index lists. Others then count as ordinary files. */
+  async prepare(paths: Iterable<string>): Promise<void> {
+    const unknown = new Set(
+      [...paths].filter((path) => !formatOfPath(path) && formatOfAdoptedPath(path)),
+    );
+    for (const state of this.#states)
+      for (const path of (await findHolders(state, unknown)).keys()) this.#adopted.add(path);
   }
 
   /** Returns `undefined` for an ordinary file, and for an index of another tool. Throws FOREIGN_INDEX for a package beside one. */
@@ -49,7 +61,8 @@ export class ManagedPaths {
   }
 
   async #classify(path: string): Promise<Omit<ManagedPath, "indices"> | undefined> {
-    const ofPackage = formatOfPath(path);
+    const ofPackage =
+      formatOfPath(path) ?? (this.#adopted.has(path) ? formatOfAdoptedPath(path) : undefined);
     if (ofPackage !== undefined) return { format: ofPackage, entryPoint: undefined };
     for (const state of this.#states)
       for (const format of packageFormats) {

@@ -1,7 +1,12 @@
 import { codeOf, messageOf } from "../../../core/base/index.ts";
 import type { FetchedPackage } from "../../shared/import/index.ts";
 import type { IndexEntry, UpstreamIndex } from "../../shared/packages/index.ts";
-import { describeUpstream, formatOfPath, withoutMetadata } from "../../shared/packages/index.ts";
+import {
+  describeUpstream,
+  formatOfPath,
+  isAddedName,
+  withoutMetadata,
+} from "../../shared/packages/index.ts";
 import { removedDirectory } from "../../shared/repository-layout/index.ts";
 import type { Compare, Warn } from "../changes/index.ts";
 import { compareDirectory } from "../changes/index.ts";
@@ -62,6 +67,8 @@ async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void
   const { edit, isKeeping, warn } = merge;
   const upstream = describeUpstream(fetched);
   const { index, format, offers } = upstream;
+  if (await isAddedName(index, (path) => offers.has(path), edit))
+    return warn(`note: left out, since that name was added to this repository: ${fetched.name}`);
   const listed = new Map(await format.read(index, edit));
   await refuseUnknown(fetched, upstream, merge);
   for (const [path, old] of listed) {

@@ -3,6 +3,7 @@ import { CodedError, type Digest, isDigest } from "../../../core/base/index.ts";
 import { parsePath } from "../../../core/mirror/index.ts";
 import { formatOfPath } from "../../shared/packages/index.ts";
 import { removedDirectory } from "../../shared/repository-layout/index.ts";
+import { findHolders } from "./listings.ts";
 import { ManagedPaths } from "./managed-paths.ts";
 import { findRepository, RepositoryFiles, type RepositoryPlace } from "./repository-files.ts";
 
@@ -23,11 +24,11 @@ export async function findVersions(
   const tree = new RepositoryFiles({ ...place, directory: "" });
   const found = await findRepository(
     tree,
-    (await tree.file(treePath)) ? treePath : `${treePath}/-/`,
+    (await tree.file(treePath)) ? treePath : `${treePath}/-/x.rpm`,
   );
   if (found === undefined) return [];
   const files = new RepositoryFiles({ ...place, directory: found.directory });
-  const target = found.path.replace(/\/-\/$/, "");
+  const target = found.path.replace(/\/-\/x\.rpm$/, "");
   // Every later edit must read the index.
   if (
     !target.endsWith(".metadata") &&
@@ -38,14 +39,10 @@ export async function findVersions(
       "USAGE",
       `${JSON.stringify(treePath)} is part of an index; take down the package, and then an earlier index with --height`,
     );
-  const paths = [target];
-  for (const directory of [target, `${target}/-`])
-    for (const above of ["", `${removedDirectory}/`])
-      paths.push(
-        ...(await files.list(above + directory)).map((name) => posix.join(directory, name)),
-      );
+  const paths = [target, ...(await pathsBelow(files, target))];
   const versions: PackageVersion[] = [];
-  for (const path of new Set(paths.filter(formatOfPath))) {
+  const listed = await findHolders(files, new Set(paths.filter((path) => !formatOfPath(path))));
+  for (const path of new Set(paths.filter((one) => formatOfPath(one) ?? listed.has(one)))) {
     const leaf = await files.file(path);
     const content =
       leaf?.digest ?? (await files.read(`${removedDirectory}/${path}`))?.toString().trim();
@@ -57,4 +54,16 @@ export async function findVersions(
       });
   }
   return versions;
+}
+
+/** The present and the removed files in the directory of one package. */
+async function pathsBelow(files: RepositoryFiles, target: string): Promise<readonly string[]> {
+  const paths: string[] = [];
+  // The builds for single suites are in directories of their own.
+  const suites = /^pool\/[^/]+$/.test(target) ? await files.list("dists") : [];
+  for (const directory of [target, ...["-", ...suites].map((name) => `${target}/${name}`)])
+    for (const above of ["", `${removedDirectory}/`])
+      for (const name of await files.list(above + directory))
+        paths.push(posix.join(directory, name));
+  return paths;
 }

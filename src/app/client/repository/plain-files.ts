@@ -1,6 +1,5 @@
 // The files of a served folder that are no packages.
 
-import type { PackageFormat } from "../../shared/packages/index.ts";
 import { foreignIndexError, formatOfPath } from "../../shared/packages/index.ts";
 import {
   isBookkeeping,
@@ -10,6 +9,7 @@ import {
 import { directoriesAbove } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { type ChangeSet, inTheWay } from "./change-set.ts";
+import { findHolders } from "./listings.ts";
 import { ManagedPaths } from "./managed-paths.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf } from "./repository-files.ts";
@@ -78,24 +78,16 @@ async function isManaged(
     return (
       before === undefined && (await repository.entry(`${markerDirectory}/python`)) !== undefined
     );
-  const format = formatOfPath(found.path);
-  if (format === undefined)
+  const isListed = async (): Promise<boolean> =>
+    (await findHolders(repository, new Set([found.path]))).size > 0;
+  if (formatOfPath(found.path) === undefined)
     return (
       isBookkeeping(found.path) ||
-      (await new ManagedPaths(repository).generatorOf(found.path)) !== undefined
+      (await new ManagedPaths(repository).generatorOf(found.path)) !== undefined ||
+      (before !== undefined && (await isListed()))
     );
-  if (before !== undefined) return !supplied.has(path) || isListed(found.path, format, repository);
+  if (before !== undefined) return !supplied.has(path) || isListed();
   return (await repository.entry(`${removedDirectory}/${found.path}`)) !== undefined;
-}
-
-async function isListed(
-  path: string,
-  format: PackageFormat,
-  repository: RepositoryFiles,
-): Promise<boolean> {
-  for (const index of (await new ManagedPaths(repository).describe(path))?.indices ?? [])
-    for (const [listed] of await format.read(index, repository)) if (listed === path) return true;
-  return false;
 }
 
 /** Throws KIND_CHANGED if a plain file would replace a directory that stays, or the reverse. */

@@ -1,27 +1,39 @@
 import { inflateRawSync } from "node:zlib";
 import type { Digest } from "../../../core/base/index.ts";
-import type { Entry, Leaf } from "../../../core/mirror/index.ts";
-import type { IndexEntry, PackageFormat, RepositoryDraft } from "../../shared/packages/index.ts";
+import { type Entry, forbiddenPath, type Leaf, mayWrite } from "../../../core/mirror/index.ts";
+import type {
+  IndexEdit,
+  IndexEntry,
+  PackageFormat,
+  RepositoryDraft,
+} from "../../shared/packages/index.ts";
 import {
   foreignIndexError,
+  formatOfAdoptedPath,
+  formatOfIndex,
   formatOfPath,
+  Permanence,
   packageIdentity,
-  refuseOtherBytes,
   versionExistsError,
 } from "../../shared/packages/index.ts";
 import {
   keyFileName,
   markerDirectory,
-  removalRecord,
-  removedDirectory,
+  type RepositorySettings,
+  removedPath,
+  settingsPath,
 } from "../../shared/repository-layout/index.ts";
-import type { Remote } from "../changes/index.ts";
+import type { LocalFlags, Remote } from "../changes/index.ts";
 import { directoriesAbove } from "../local/index.ts";
+import { certifiedPolicy } from "../publish/index.ts";
 import type { TakedownLookup } from "../verify/index.ts";
 import { NoticeBoard } from "../verify/index.ts";
 import type { ChangeSet } from "./change-set.ts";
 import { inTheWay } from "./change-set.ts";
+import { signedPath, signLocally } from "./index-signing.ts";
+import { Removals } from "./removals.ts";
 import { type FileLeaf, RepositoryFiles } from "./repository-files.ts";
+import { encodeSettings, readSettings } from "./settings.ts";
 
 /** A file, and its local copy unless the network has it. */
 export interface PackageContent {
@@ -35,25 +47,39 @@ export interface Addition extends PackageContent {
   readonly metadata?: Uint8Array | PackageContent | undefined;
 }
 
-const removedPath = (path: string): string => `${removedDirectory}/${path}`;
+type IndexWriter = (edits: ReadonlyMap<string, IndexEdit>) => Promise<void>;
 
 /** The gate for all changes to a repository: it keeps the indices right, and a version's bytes permanent. */
 export class RepositoryEdit implements RepositoryDraft {
   readonly files: RepositoryFiles;
   readonly timeS: number;
+  readonly permanence: Permanence;
+  readonly removals: Removals;
+  /** The new `Release` and `repomd.xml` files. Bound: the suites. */
+  readonly signedTexts: Map<string, Uint8Array> = new Map();
+  readonly #remote: Remote;
   readonly #changes: ChangeSet;
   /** By format and index. Bound: the packages of one command. */
   readonly #edits = new Map<PackageFormat, Map<string, Map<string, string | undefined>>>();
+  /** Bound: the formats. */
+  readonly #writers = new Map<PackageFormat, IndexWriter>();
   /** The content of this edit's packages, by their identity. Bound: the same. */
   readonly #added = new Map<string, Digest>();
   /** Generated files that the user removes with their directory. They read as absent. Bound: the same. */
   readonly #dropped = new Set<string>();
+  #settings: RepositorySettings = {};
+  #newSettings: RepositorySettings | undefined;
   #takedowns: Promise<TakedownLookup | undefined> | undefined;
+  #isGranted: Promise<(path: string) => boolean> | undefined;
 
-  private constructor(files: RepositoryFiles, changes: ChangeSet, timeS: number) {
+  private constructor(remote: Remote, files: RepositoryFiles, changes: ChangeSet) {
+    const dateS = remote.latestDateS?.() ?? Number.POSITIVE_INFINITY;
+    this.timeS = Math.min(dateS, files.place.head?.leaseS || Math.floor(Date.now() / 1000));
+    this.#remote = remote;
     this.files = files;
     this.#changes = changes;
-    this.timeS = timeS;
+    this.permanence = new Permanence(files);
+    this.removals = new Removals(this);
   }
 
   /** Begins an edit of the newest state. */
@@ -62,10 +88,18 @@ export class RepositoryEdit implements RepositoryDraft {
     directory: string,
     changes: ChangeSet,
   ): Promise<RepositoryEdit> {
-    const head = await remote.head;
-    const dateS = remote.latestDateS?.() ?? Number.POSITIVE_INFINITY;
-    const timeS = Math.min(dateS, head?.leaseS || Math.floor(Date.now() / 1000));
-    return new RepositoryEdit(new RepositoryFiles({ ...remote, head, directory }), changes, timeS);
+    const files = new RepositoryFiles({ ...remote, head: await remote.head, directory });
+    return new RepositoryEdit(remote, files, changes);
+  }
+
+  /** When its packages become public, POSIX milliseconds. */
+  publishedMs({ embargo = 0 }: Pick<LocalFlags, "embargo">): number {
+    return Math.max(1000 * this.timeS, embargo);
+  }
+
+  /** Known once {@link finish} has begun. */
+  get settings(): RepositorySettings {
+    return this.#settings;
   }
 
   async entry(path: string): Promise<Entry | undefined> {
@@ -81,14 +115,16 @@ export class RepositoryEdit implements RepositoryDraft {
   }
 
   async write(path: string, bytes: Uint8Array | undefined): Promise<void> {
-    await this.#put(path, bytes && (await this.#changes.store(bytes)));
+    if (bytes !== undefined && signedPath.test(path)) this.signedTexts.set(path, bytes);
+    await this.put(path, bytes && (await this.#changes.store(bytes)));
   }
 
   isDeleted(path: string): boolean {
     return this.#changes.isDeleted(this.files.inTree(path));
   }
 
-  async #put(
+  /** Sets a path that is no package. */
+  async put(
     path: string,
     content: { readonly leaf: Leaf; readonly file?: string | undefined } | undefined,
   ): Promise<void> {
@@ -100,11 +136,14 @@ export class RepositoryEdit implements RepositoryDraft {
     );
   }
 
-  /** Looks up what adding or removing these packages needs, in few requests. */
-  prepare(paths: readonly string[]): Promise<void> {
-    const own = paths.flatMap((path) => [path, removedPath(path)]);
+  /** Looks up what adding or removing these packages needs, and `more`, in few requests. */
+  prepare(paths: readonly string[], more: readonly string[] = []): Promise<void> {
+    const own = [...paths.flatMap((path) => [path, removedPath(path)]), ...more, settingsPath];
+    const markers = paths
+      .flatMap((path) => formatOfPath(path)?.name ?? [])
+      .map((name) => `${markerDirectory}/${name}`);
     return this.files.prefetch([
-      ...new Set([markerDirectory, ...own, ...own.flatMap(directoriesAbove)]),
+      ...new Set([...markers, ...own, ...own.flatMap(directoriesAbove)]),
     ]);
   }
 
@@ -116,65 +155,110 @@ export class RepositoryEdit implements RepositoryDraft {
     return takedowns?.find(this.files.inTree(path), leaf) !== undefined;
   }
 
-  /** Puts a package file in place. Throws VERSION_EXISTS or KIND_CHANGED, and then has changed nothing. */
-  async add(addition: Addition): Promise<void> {
-    const { path, leaf } = addition;
-    const identity = packageIdentity(path);
-    if ((this.#added.get(identity) ?? leaf.digest) !== leaf.digest)
-      throw versionExistsError(path, "is given twice");
-    if (path.startsWith(`${keyFileName}/`)) throw inTheWay(this.files.inTree(keyFileName));
-    await refuseOtherBytes(path, leaf.digest, this.files);
-    for (const above of directoriesAbove(path))
-      if (((await this.files.entry(above))?.kind ?? "directory") !== "directory")
-        throw inTheWay(this.files.inTree(above));
-    await this.restore(addition);
-    this.#added.set(identity, leaf.digest);
+  /** Whether this edit has given other bytes to the package at a path. */
+  hasAddedOther(path: string, digest: Digest): boolean {
+    return (this.#added.get(packageIdentity(path)) ?? digest) !== digest;
+  }
+
+  /** Puts the files of one package in place. Throws VERSION_EXISTS or KIND_CHANGED, and then has changed nothing. */
+  async add(...additions: readonly Addition[]): Promise<void> {
+    for (const { path, leaf } of additions) {
+      if (this.hasAddedOther(path, leaf.digest)) throw versionExistsError(path, "is given twice");
+      if (path.startsWith(`${keyFileName}/`)) throw inTheWay(this.files.inTree(keyFileName));
+      await this.permanence.refuseOtherBytes(path, leaf.digest);
+      for (const above of directoriesAbove(path))
+        if (((await this.files.entry(above))?.kind ?? "directory") !== "directory")
+          throw inTheWay(this.files.inTree(above));
+    }
+    for (const addition of additions) {
+      await this.restore(addition);
+      this.#added.set(packageIdentity(addition.path), addition.leaf.digest);
+    }
   }
 
   /** Like {@link add}, whatever bytes the path has now. */
   async restore({ path, leaf, file, metadata }: Addition): Promise<void> {
+    const format = formatOfPath(path) ?? formatOfAdoptedPath(path);
+    if (format === undefined) throw foreignIndexError(path);
     // The first part of a large import must already tell its witnesses that this is a repository.
-    const marker = `${markerDirectory}/${formatOfPath(path)?.name}`;
-    if (!this.#changes.has(this.files.inTree(marker)) && !(await this.files.entry(marker)))
-      await this.write(marker, new Uint8Array(0));
-    await this.#put(path, { leaf: { ...leaf, executable: false }, file });
+    await this.use(format);
+    await this.put(path, { leaf: { ...leaf, executable: false }, file });
     if (metadata instanceof Uint8Array)
       await this.write(`${path}.metadata`, inflateRawSync(metadata));
-    else if (metadata !== undefined) await this.#put(`${path}.metadata`, metadata);
-    await this.write(removedPath(path), undefined);
+    else if (metadata !== undefined) await this.put(`${path}.metadata`, metadata);
+    // Without a record, this only makes the update conflict with a removal. A grant for one name does not allow it.
+    const record = removedPath(path);
+    if (
+      format.merge === undefined ||
+      (await this.files.entry(record)) ||
+      (await this.#mayWrite(record))
+    )
+      await this.write(record, undefined);
   }
 
-  /** Enters a package in an index, or takes it out. */
+  async #mayWrite(path: string): Promise<boolean> {
+    this.#isGranted ??= grantOf(this.#remote).catch(() => () => true);
+    return (await this.#isGranted)(this.files.inTree(path));
+  }
+
+  /** Marks the repository as one of a format. */
+  async use({ name }: PackageFormat): Promise<void> {
+    const marker = `${markerDirectory}/${name}`;
+    if (this.#changes.has(this.files.inTree(marker)) || (await this.files.entry(marker))) return;
+    await this.write(marker, new Uint8Array(0));
+    if (name !== "apt") return;
+    const { origin = this.#remote.trust.network.genesis.name, label = this.files.address } = {
+      ...(await readSettings(this.files)),
+      ...this.#newSettings,
+    };
+    const [ownOrigin, ownLabel] = [origin, label].map((text) =>
+      text.replace(/\p{C}/gu, "").slice(0, 200).trim(),
+    );
+    this.configure({ origin: ownOrigin, label: ownLabel });
+  }
+
+  /** Changes some settings. Existing suites get them through {@link writeWith}. */
+  configure(settings: RepositorySettings): void {
+    this.#newSettings = { ...this.#newSettings, ...settings };
+  }
+
+  /** Enters a package in an index, or takes it out without a record. */
   enter({
     index,
     path,
     text,
   }: Omit<IndexEntry, "text"> & { readonly text: string | undefined }): void {
-    const indices = this.#indicesOfFormat(path);
-    indices.set(
-      index,
-      (indices.get(index) ?? new Map<string, string | undefined>()).set(path, text),
-    );
+    this.touch(index).set(path, text);
   }
 
-  #indicesOfFormat(path: string): Map<string, Map<string, string | undefined>> {
-    const format = formatOfPath(path);
-    if (format === undefined) throw foreignIndexError(path);
+  /** Returns the edit of an index, which is then written even if it is empty. */
+  touch(index: string): Map<string, string | undefined> {
+    const indices = this.#indicesOf(formatOfIndex(index));
+    const edit = indices.get(index) ?? new Map<string, string | undefined>();
+    indices.set(index, edit);
+    return edit;
+  }
+
+  #indicesOf(format: PackageFormat): Map<string, Map<string, string | undefined>> {
     const indices = this.#edits.get(format) ?? new Map();
     this.#edits.set(format, indices);
     return indices;
   }
 
-  /** Deletes a package from the repository and all its indices, and records its digest. */
-  async remove(path: string): Promise<void> {
-    const leaf = await this.files.file(path);
-    this.#indicesOfFormat(path);
-    for (const index of (await formatOfPath(path)?.indicesOf(path, this)) ?? [])
-      this.enter({ index, path, text: undefined });
-    await this.write(path, undefined);
-    if (await this.files.file(`${path}.metadata`)) await this.write(`${path}.metadata`, undefined);
-    if (leaf !== undefined) await this.write(removedPath(path), removalRecord(leaf.digest));
-    this.#changes.guardsUnchanged = true;
+  /** Has the indices of a format written, even if no entry changes. */
+  include(format: PackageFormat): void {
+    this.#indicesOf(format);
+  }
+
+  /** The entries that this edit has made or taken out so far, by index. */
+  editsOf(format: PackageFormat): ReadonlyMap<string, IndexEdit> {
+    return this.#edits.get(format) ?? new Map();
+  }
+
+  /** Has the indices of a format written in another way than by `format.write`. */
+  writeWith(format: PackageFormat, writer: IndexWriter): void {
+    this.include(format);
+    this.#writers.set(format, writer);
   }
 
   /** Deletes a generated file. Call it before anything else. */
@@ -183,8 +267,28 @@ export class RepositoryEdit implements RepositoryDraft {
     this.#dropped.add(path);
   }
 
-  /** Writes the indices. Throws FOREIGN_INDEX. */
+  /** Writes and signs the indices. Throws FOREIGN_INDEX, UNSIGNABLE. */
   async finish(): Promise<void> {
-    for (const [format, edits] of this.#edits) await format.write(edits, this);
+    if (await this.removals.apply()) this.#changes.guardsUnchanged = true;
+    const isSigned = [...this.#edits.keys()].some(({ adoptedPath }) => adoptedPath);
+    if (isSigned || this.#newSettings)
+      this.#settings = { ...(await readSettings(this.files)), ...this.#newSettings };
+    if (this.#newSettings) await this.write(settingsPath, encodeSettings(this.#settings));
+    for (const [format, edits] of this.#edits)
+      await (this.#writers.get(format)?.(edits) ?? format.write(edits, this));
+    await signLocally(this.signedTexts, this, this.#remote);
   }
+}
+
+/** Returns a test for the paths that the publisher's grant covers. The upload reports a key without any. */
+async function grantOf({
+  trust,
+  writers,
+  tree,
+  loadKey,
+}: Remote): Promise<(path: string) => boolean> {
+  const [{ publicKey }, policy] = await Promise.all([loadKey(), certifiedPolicy(trust, writers())]);
+  const [request, tsMs] = [{ publisher: publicKey, tree }, Date.now()];
+  if (policy === undefined || !mayWrite(policy, request, tsMs)) return () => true;
+  return (path) => forbiddenPath(policy, request, { tsMs, paths: [path] }) === undefined;
 }

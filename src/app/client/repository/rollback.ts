@@ -1,7 +1,8 @@
 import { sha256Text } from "../../../core/crypto/index.ts";
-import type { PackageFormat } from "../../shared/packages/index.ts";
+import type { IndexEntry, PackageFacts, PackageFormat } from "../../shared/packages/index.ts";
 import type { Warn } from "../changes/index.ts";
 import { warnOnce } from "../local/index.ts";
+import { readListings } from "./listings.ts";
 import type { ManagedPath } from "./managed-paths.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
@@ -36,7 +37,7 @@ export class Rollback {
       );
     for (const [path, { entryPoint }] of managed)
       if (entryPoint === undefined && !(await this.#restoreFile(path)))
-        await this.#edit.remove(path);
+        this.#edit.removals.removeFile(path);
   }
 
   async #restoreIndex(
@@ -51,10 +52,20 @@ export class Rollback {
     for (const [path, text] of await format.read(index, this.#old)) {
       if (!selects(path)) continue;
       if (current.get(path) !== sha256Text(text))
-        this.#edit.enter({ index, path, text: (await this.#restoreFile(path)) ? text : undefined });
+        await this.#restoreEntry({ index, path, text }, format);
       current.delete(path);
     }
-    for (const path of current.keys()) this.#edit.enter({ index, path, text: undefined });
+    const isNew = ({ files }: PackageFacts): boolean => current.has(files[0]?.path ?? "");
+    for (const one of current.size > 0
+      ? await readListings(this.#edit.files, { format, index }, isNew)
+      : [])
+      this.#edit.removals.withdraw(one, { keepsFiles: true });
+  }
+
+  async #restoreEntry(entry: IndexEntry, format: PackageFormat): Promise<void> {
+    for (const { path } of format.describe(entry.path, entry.text).files)
+      if (!(await this.#restoreFile(path))) return this.#edit.enter({ ...entry, text: undefined });
+    this.#edit.enter(entry);
   }
 
   /** Returns false if the old state lacks the file, or it was taken down. */

@@ -31,6 +31,7 @@ export function rollbackUpdate(target: string, at: string, options: UpdateOption
   const update = edit(to.tree, compareRollback(to, at, options.filter), {
     ...options,
     delete: true,
+    isRemoval: true,
   });
   const findChanges = async (remote: Remote): Promise<LocalChanges> => {
     const changes = await update.findChanges(remote);
@@ -61,7 +62,11 @@ export function removalUpdate(targets: readonly string[], options: UpdateOptions
       "USAGE",
       `this would remove the whole tree ${tree}; if that is intended, add --max-delete 100%`,
     );
-  const update = edit(tree, compareRemovalWithIndices(addresses), { ...options, delete: true });
+  const update = edit(tree, compareRemovalWithIndices(addresses), {
+    ...options,
+    delete: true,
+    isRemoval: true,
+  });
   return {
     ...update,
     findChanges: (remote) => update.findChanges(remote).then(refuseKeptSignatures),

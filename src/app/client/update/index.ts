@@ -6,18 +6,27 @@
 export { fetchEarlierReceipt } from "./earlier-receipt.ts";
 export { copyUpdate, removalUpdate, rollbackUpdate } from "./edits.ts";
 export { localUpdate } from "./local-update.ts";
-export {
-  type AddPackagesOptions,
-  additionUpdate,
-  addPackages,
-  folderUpdate,
-  mergeUpdate,
-} from "./package-updates.ts";
+export { additionUpdate, folderUpdate, mergeUpdate, repositoryUpdate } from "./package-updates.ts";
 export {
   type PublishDirectoryOptions,
   type PublishDirectoryResult,
   publishDirectory,
 } from "./publish-directory.ts";
+export {
+  type AddPackagesOptions,
+  addPackages,
+  addUploads,
+  adoptRepository,
+  configureRepository,
+  listPackages,
+  openRepository,
+  promotePackages,
+  prunePackages,
+  type RepositoryOptions,
+  removePackages,
+  repositorySettings,
+  yankRelease,
+} from "./repository-library.ts";
 export {
   type TreeUpdate,
   type UpdateOptions,

@@ -25,6 +25,7 @@ import {
   type StreamOptions,
 } from "../publish/index.ts";
 import { fetchBaseHead, rankWriters } from "./base-state.ts";
+import { refuseRepositoryDamage } from "./repository-gate.ts";
 import {
   checkDeletions,
   checkEmbargoAllowed,
@@ -37,6 +38,8 @@ import {
 export interface UpdateOptions extends LocalFlags, DeletionLimits {
   /** Whether the update has no local side. */
   readonly isEdit?: boolean;
+  /** Whether the user has named what it deletes, as for `rm` and `rollback`. */
+  readonly isRemoval?: boolean;
   /** Whether to publish private keys that are meant to be public. Never the key that signs. */
   readonly allowPrivateKeys?: boolean;
   /** Whether to submit a build that differs from another builder's. */
@@ -141,6 +144,8 @@ async function attemptUpdate(
       baseHeight: head?.height ?? 0,
       delete: options.delete === true,
     });
+    if (plan.total > 0 && changes.repository === undefined)
+      await refuseRepositoryDamage(plan, run, mayEndRepository(options));
     if (options.embargo !== undefined) await refuseTakenDownRelease(plan.changes(), run);
     else if (plan.total > 0) await warnOfWaitingRelease(run, head);
     if (options.dryRun === true) return await preview(plan, run, options);
@@ -152,6 +157,10 @@ async function attemptUpdate(
     changes?.close();
   }
 }
+
+/** An import may have its limit lifted for the sake of its source. */
+const mayEndRepository = ({ isRemoval, maxDelete, isThirdParty }: UpdateOptions): boolean =>
+  isRemoval === true || (maxDelete === 1 && isThirdParty === undefined);
 
 /** Shows what publishing would do, which includes refusing a secret, or a change without a grant. */
 async function preview(
@@ -204,6 +213,8 @@ async function send(plan: StreamedPlan, run: Run, options: UpdateOptions): Promi
   } catch (error) {
     // Searching all files beforehand would read them twice in every run.
     if (hasCode(error, "KEY_UNSAFE")) await refuseAllSecrets(plan.changes(), sender);
+    // The writers do not say which path the grant lacks.
+    if (hasCode(error, "NOT_PERMITTED")) await refuseUngranted(plan.changes(), run, options);
     throw error;
   }
 }

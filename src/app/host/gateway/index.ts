@@ -20,7 +20,7 @@ export { type NeighbourHost, neighbourRoutes } from "./api/neighbour-routes.ts";
 export { skipRoute } from "./api/skip-route.ts";
 export { heightAt } from "./files/pinned.ts";
 export { signResponse } from "./files/sign-response.ts";
-export type { ServedTakedowns, TreeHost } from "./files/tree-host.ts";
+export type { ServedTakedowns, SigningKey, TreeHost } from "./files/tree-host.ts";
 export { treeRoutes } from "./files/tree-routes.ts";
 export { withholdBlobs } from "./files/withheld.ts";
 export { writerOrigins } from "./limits/connections.ts";

@@ -7,6 +7,7 @@ import { debianTrace } from "../../shared/static-layout/index.ts";
 import { version } from "../config/index.ts";
 import { Offers } from "../content/index.ts";
 import { type GatewayHost, heightAt, type NeighbourHost } from "../gateway/index.ts";
+import { signingKeyOf } from "../signing/index.ts";
 import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature, logWitnessFeature } from "./features.ts";
@@ -84,6 +85,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
       return feed.recordAt(client, sequence);
     },
     tail: (from, signal) => feed.tail(from, signal),
+    signingKey: (tree, path) => signingKeyOf(role.state, { tree, path }),
     trace: (tsMs, master) =>
       debianTrace(tsMs, master, { host: config.moniker, creator: `smalti ${version}` }),
   };

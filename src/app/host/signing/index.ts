@@ -9,5 +9,6 @@
  */
 
 export { newestSignedCheckpoint } from "./signed-log.ts";
+export { signingKeyOf } from "./signing-key.ts";
 export { ThresholdKeyService, thresholdKeyRoutes } from "./threshold-key-service.ts";
 export { ThresholdSigner } from "./threshold-signer.ts";

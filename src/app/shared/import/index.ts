@@ -8,6 +8,8 @@
  * them delete what they have published.
  */
 
+export { compressionSuffixes, readIndex } from "./apt/apt-index.ts";
+export { unverifiedText } from "./apt/apt-signature.ts";
 export { strongestHash } from "./download.ts";
 export { withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";
@@ -23,7 +25,14 @@ export {
 export { PublishedFiles } from "./published-files.ts";
 export type { Project, ProjectFile } from "./pypi/pypi-page.ts";
 export { pageKinds, writePage } from "./pypi/pypi-page.ts";
-export { canonicalVersion, matches, normaliseName, versionOf } from "./pypi/pypi-version.ts";
+export {
+  canonicalVersion,
+  comparePythonVersions,
+  isPrerelease,
+  matches,
+  normaliseName,
+  versionOf,
+} from "./pypi/pypi-version.ts";
 export { fileAgrees, tryReadPage } from "./pypi/pypi-witness.ts";
 export type {
   Claim,
@@ -34,5 +43,5 @@ export type {
   Source,
   UpdateContent,
 } from "./source.ts";
-export { refuseOutage } from "./source.ts";
+export { forEachFailFast, refuseOutage } from "./source.ts";
 export { SourceError } from "./source-error.ts";

@@ -28,7 +28,7 @@ export interface SourceSpec {
 
 /** What to import from the archive. A host that only checks updates needs none of it. */
 export interface SourceOptions extends Partial<AptOptions> {
-  /** For npm and pypi: names, each with an optional version. */
+  /** For apt, npm and pypi: names, each with an optional version. */
   readonly packages?: readonly string[];
   /** For npm and pypi: a lock file, to import all that it installs. */
   readonly lock?: string;

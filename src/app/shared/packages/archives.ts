@@ -1,4 +1,4 @@
-// Unpacks parts of untrusted archives, in bounded memory and time. Each library is loaded when a file needs it.
+// Unpacks parts of untrusted archives, within a `ReadBudget`. Each library is loaded when a file needs it.
 
 import { createReadStream } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
@@ -6,14 +6,11 @@ import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { crc32, createGunzip } from "node:zlib";
 import { demand, metadataBytesMax, type PackageFile } from "./package-format.ts";
+import { ReadBudget } from "./read-budget.ts";
 
-const mebibyte = 1024 * 1024;
 /** The control archive of a Debian package, packed and unpacked, bytes. */
-const controlBytesMax = 32 * mebibyte;
-/** A tarball may unpack to this many bytes, or to this multiple of its size. */
-const expansionMax = { bytes: 256 * mebibyte, factor: 40 };
-/** The members of an archive, and the characters of all their names. */
-const membersMax = { count: 200_000, characters: 24 * mebibyte };
+const controlBytesMax = 32 * 1024 * 1024;
+const gzipMagic = "1f8b";
 
 /** Reads exactly these bytes of a file. */
 export async function readRange(file: FileHandle, offset: number, length: number): Promise<Buffer> {
@@ -28,54 +25,41 @@ interface Members {
   readonly content: Buffer | undefined;
 }
 
-async function* bounded(
+/** Uses the parser that npm itself has. It runs synchronously, since every entry is read at once. */
+async function readTar(
   pieces: AsyncIterable<Uint8Array>,
-  bytesMax: number,
-): AsyncGenerator<Uint8Array> {
-  let bytes = 0;
-  for await (const piece of pieces) {
-    bytes += piece.length;
-    demand(bytes <= bytesMax, `it unpacks to more than ${Math.floor(bytesMax / mebibyte)} MiB`);
-    yield piece;
-  }
-}
-
-/** Old packages have archives without the `ustar` magic. The library's types lack this option. */
-const tarOptions: object = { allowUnknownFormat: true };
-
-async function readTar(pieces: AsyncIterable<Uint8Array>, wanted: RegExp): Promise<Members> {
-  const tar = (await import("tar-stream")).default.extract(tarOptions);
-  const source = Readable.from(pieces, { objectMode: false }).on("error", (error) =>
-    tar.destroy(error),
-  );
-  source.pipe(tar as unknown as NodeJS.WritableStream);
+  wanted: RegExp,
+  budget: ReadBudget,
+): Promise<Members> {
   const names: string[] = [];
-  let content: Buffer | undefined;
-  let [count, characters] = [0, 0];
-  try {
-    for await (const member of tar) {
-      const { type, size = 0, name: written } = member.header;
-      const name = written.replace(/^(\.\/)+/, "");
-      characters += written.length;
-      demand(
-        ++count <= membersMax.count && characters <= membersMax.characters,
-        "it has too many files",
-      );
-      demand(Number.isSafeInteger(size) && size >= 0, "a file in it has no valid size");
-      if (type === "file") names.push(name);
-      if (!wanted.test(name)) member.resume();
-      else {
-        demand(
-          type === "file" && size <= metadataBytesMax,
-          "its metadata is no file of at most 4 MiB",
-        );
-        content = await buffer(member as AsyncIterable<Uint8Array>);
-      }
-    }
-  } finally {
-    source.destroy();
+  let parts: Buffer[] | undefined;
+  const parser = new (await import("tar/parse")).Parser({
+    zstd: false,
+    onwarn: (_, fault) => demand(false, `its archive is cut off or damaged (${fault})`),
+    onReadEntry(entry) {
+      const name = entry.path.replace(/^(\.\/)+/, "");
+      const isFile = /^(Old|Contiguous)?File$/.test(entry.type);
+      budget.onEntry(entry.path);
+      if (isFile) names.push(name);
+      if (!wanted.test(name)) return void entry.resume();
+      demand(isFile && entry.size <= metadataBytesMax, "its metadata is no file of at most 4 MiB");
+      parts = [];
+      entry.on("data", (piece) => parts?.push(piece));
+    },
+  });
+  parser.on("ignoredEntry", () => budget.onEntry(""));
+  parser.on("meta", (text: string) => budget.onEntry(text));
+  let start = "";
+  for await (const piece of pieces) {
+    const bytes = Buffer.from(piece);
+    budget.onUnpacked(bytes.length);
+    if (start.length < gzipMagic.length) start += bytes.toString("hex", 0, 2);
+    // The parser would unpack it, outside the budget.
+    demand(!start.startsWith(gzipMagic), "it is compressed twice");
+    parser.write(bytes);
   }
-  return { names, content };
+  parser.end();
+  return { names, content: parts && Buffer.concat(parts) };
 }
 
 async function* gunzip(packed: Readable): AsyncGenerator<Uint8Array> {
@@ -89,8 +73,7 @@ async function* gunzip(packed: Readable): AsyncGenerator<Uint8Array> {
 
 /** Reads a `.tar.gz` to its end, so that its checksum is verified. */
 export function readTarball({ file, size }: PackageFile, wanted: RegExp): Promise<Members> {
-  const bytesMax = Math.max(expansionMax.bytes, expansionMax.factor * size);
-  return readTar(bounded(gunzip(createReadStream(file)), bytesMax), wanted);
+  return readTar(gunzip(createReadStream(file)), wanted, new ReadBudget(size));
 }
 
 async function* unpack(extension: string, packed: Buffer): AsyncGenerator<Uint8Array> {
@@ -116,16 +99,20 @@ export async function readControlArchive(
 ): Promise<Buffer | undefined> {
   demand(size <= controlBytesMax, "its control archive is too large");
   const pieces = unpack(name.slice("control.tar".length), await readRange(file, offset, size));
-  return (await readTar(bounded(pieces, controlBytesMax), /^control$/)).content;
+  return (await readTar(pieces, /^control$/, new ReadBudget(size, controlBytesMax))).content;
 }
 
 /** Reads the directory of a zip file, and the only member that matches. */
-export async function readZipMember(file: string, wanted: RegExp): Promise<Buffer | undefined> {
+export async function readZipMember(
+  { file, size }: PackageFile,
+  wanted: RegExp,
+): Promise<Buffer | undefined> {
+  const budget = new ReadBudget(size);
   const zip = await (await import("yauzl")).default.openPromise(file, { autoClose: false });
   let content: Buffer | undefined;
   try {
-    demand(zip.entryCount <= membersMax.count, "it has too many files");
     for await (const member of zip.eachEntry()) {
+      budget.onEntry(member.fileName);
       if (!wanted.test(member.fileName)) continue;
       demand(
         content === undefined && member.uncompressedSize <= metadataBytesMax,

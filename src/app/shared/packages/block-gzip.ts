@@ -11,6 +11,8 @@ const header = Buffer.from("1f8b08040000000000ff0800736d0400", "hex");
 /** A member ends after this many entries on average, or at this many characters. */
 const block = { entries: 128, characters: 1 << 20 };
 const memberBytesMax = 64 * 1024 * 1024;
+/** A header, a length and a trailer. */
+const memberBytesMin = header.length + 12;
 
 /** A compressed index, and the hash and size of its text. */
 export interface PackedIndex {
@@ -27,10 +29,14 @@ function compress(text: Buffer): Buffer {
   return member;
 }
 
-/** Reads one version of an index, and writes the next. */
+/** Whether a member always ends after the entry for a path. */
+const endsMember = (path: string): boolean => crc32(path) % block.entries === 0;
+
+/** Reads one version of an index, and writes the next. Throws FOREIGN_INDEX. */
 export class BlockGzip {
   readonly #path: string;
-  readonly #old: Buffer;
+  /** Bound: the size of the index, as for the new members. */
+  readonly #old: Buffer[] = [];
   /** The members that were read last. Bound: two. */
   #recent: readonly { readonly text: Buffer; readonly member: Buffer }[] = [];
   /** Bound: the size of the index. */
@@ -39,34 +45,55 @@ export class BlockGzip {
 
   constructor(path: string, old: Buffer = Buffer.alloc(0)) {
     this.#path = path;
-    this.#old = old;
+    for (let rest = old; rest.length > 0; ) {
+      const isOwn = rest.length >= memberBytesMin && header.equals(rest.subarray(0, header.length));
+      const length = isOwn ? rest.readUInt32LE(header.length) : 0;
+      if (length < memberBytesMin) throw foreignIndexError(path);
+      this.#old.push(rest.subarray(0, length));
+      rest = rest.subarray(length);
+    }
   }
 
-  /** Yields the entries of the old version, each with the text that ends it. */
+  /** The number of members in the old version. */
+  get length(): number {
+    return this.#old.length;
+  }
+
+  /** Returns the entries of one old member, each with the text that ends it. */
+  entriesAt(i: number, end: string): readonly string[] {
+    const member = this.#old[i] ?? Buffer.alloc(0);
+    const text = this.#inflate(member);
+    this.#recent = [...this.#recent.slice(-1), { member, text }];
+    return text
+      .toString()
+      .split(end)
+      .slice(0, -1)
+      .map((entry) => entry + end);
+  }
+
+  /** Yields all entries of the old version. */
   *entries(end: string): Generator<string> {
-    for (let rest = this.#old; rest.length > 0; ) {
-      const read = this.#firstMember(rest);
-      rest = rest.subarray(read.member.length);
-      this.#recent = [...this.#recent.slice(-1), read];
-      for (const entry of read.text.toString().split(end).slice(0, -1)) yield entry + end;
-    }
+    for (let i = 0; i < this.length; i++) yield* this.entriesAt(i, end);
   }
 
-  #firstMember(bytes: Buffer): { readonly text: Buffer; readonly member: Buffer } {
+  #inflate(member: Buffer): Buffer {
     try {
-      const member = bytes.subarray(0, bytes.readUInt32LE(header.length));
-      if (member.subarray(0, header.length).equals(header))
-        return { member, text: gunzipSync(member, { maxOutputLength: memberBytesMax }) };
+      const chunkSize = Math.min(member.readUInt32LE(member.length - 4), memberBytesMax) + 64;
+      return gunzipSync(member, { maxOutputLength: memberBytesMax, chunkSize });
     } catch {
-      // The error below says more.
+      throw foreignIndexError(this.#path);
     }
-    throw foreignIndexError(this.#path);
   }
 
   append(path: string, entry: string): void {
     this.#pending += entry;
-    if (crc32(path) % block.entries === 0 || this.#pending.length >= block.characters)
-      this.#flush();
+    if (endsMember(path) || this.#pending.length >= block.characters) this.#flush();
+  }
+
+  /** Appends an old member without reading it. Returns false, and does nothing, unless a member has just ended. */
+  keep(i: number): boolean {
+    const member = this.#old[i];
+    return this.#pending === "" && member !== undefined && this.#members.push(member) > 0;
   }
 
   #flush(): void {
@@ -83,7 +110,7 @@ export class BlockGzip {
     const hash = createHash("sha256");
     let size = 0;
     for (const member of this.#members) {
-      const text = gunzipSync(member);
+      const text = this.#inflate(member);
       hash.update(text);
       size += text.length;
     }

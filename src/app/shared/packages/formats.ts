@@ -3,7 +3,7 @@ import { parsePath } from "../../../core/mirror/index.ts";
 import { aptFormat } from "./apt-index.ts";
 import { npmFormat } from "./npm-index.ts";
 import type { AptPlace, InspectedPackage, PackageFile, PackageFormat } from "./package-format.ts";
-import { demand } from "./package-format.ts";
+import { demand, foreignIndexError } from "./package-format.ts";
 import { pythonFormat } from "./python-index.ts";
 import { rpmFormat } from "./rpm-index.ts";
 
@@ -18,6 +18,17 @@ export const packageFormats: readonly PackageFormat[] = [
 /** The format of the package at a path of a repository. */
 export const formatOfPath = (path: string): PackageFormat | undefined =>
   packageFormats.find(({ packagePath }) => packagePath.test(path));
+
+/** The format whose adopted index may list a path. */
+export const formatOfAdoptedPath = (path: string): PackageFormat | undefined =>
+  packageFormats.find(({ adoptedPath }) => adoptedPath?.test(path));
+
+/** The format of an index. Throws FOREIGN_INDEX. */
+export function formatOfIndex(index: string): PackageFormat {
+  const format = packageFormats.find(({ indexPath }) => indexPath.test(index));
+  if (format === undefined) throw foreignIndexError(index);
+  return format;
+}
 
 /** The format that the name of a local file suggests. */
 export const formatOfName = (name: string): PackageFormat | undefined =>

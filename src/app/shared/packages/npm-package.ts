@@ -16,6 +16,7 @@ export interface NpmEntry {
   readonly time?: string | undefined;
   /** Without `latest`, the highest stable version gets that tag. */
   readonly tags: readonly string[];
+  readonly isAdded?: true | undefined;
 }
 
 /** Every later edit must be able to write a manifest again, and clients download those of all versions. */
@@ -32,12 +33,36 @@ const isShallow = (value: unknown, depth: number): boolean =>
 function commandsOf(name: string, { bin, directories }: Json, files: readonly string[]): unknown {
   if (typeof bin === "string") return { [posix.basename(name)]: posix.normalize(bin) };
   const directory = isObject(directories) ? directories["bin"] : undefined;
-  if (bin !== undefined || typeof directory !== "string") return bin;
+  if (Array.isArray(bin))
+    return Object.fromEntries((listOf(bin) ?? []).map((path) => [posix.basename(path), path]));
+  if (bin !== undefined || typeof directory !== "string") return textsOf(bin);
   const prefix = posix.join("/", directory, "/").slice(1);
   const commands = files.filter(
     (path) => path.startsWith(prefix) && !/(^|\/)\./.test(path.slice(prefix.length)),
   );
   return Object.fromEntries(commands.sort().map((path) => [posix.basename(path), path]));
+}
+
+/** Returns a tag that no client takes for a range. Throws BAD_PACKAGE. */
+export const validTag = (tag: unknown): string =>
+  validField("tag", tag, /^(?!v?\d+(\.|$)|x$|constructor$)[a-z0-9][\w.+~-]*$/i);
+
+const textsOf = (value: unknown): Json | undefined =>
+  isObject(value) && !Array.isArray(value)
+    ? Object.fromEntries(Object.entries(value).filter(([, one]) => typeof one === "string"))
+    : undefined;
+const listOf = (value: unknown): readonly string[] | undefined =>
+  value === undefined ? undefined : [value].flat().filter((one) => typeof one === "string");
+
+/** Clients parse these fields of all versions. One of another type could make them fail for the whole name. */
+function respelledFields(json: Json): Json {
+  const maps = ["dependencies", "optionalDependencies", "peerDependencies", "devDependencies"];
+  const { deprecated } = json;
+  return {
+    ...Object.fromEntries([...maps, "engines", "scripts"].map((key) => [key, textsOf(json[key])])),
+    ...Object.fromEntries(["os", "cpu", "libc"].map((key) => [key, listOf(json[key])])),
+    deprecated: typeof deprecated === "string" ? deprecated : undefined,
+  };
 }
 
 async function hashesOf(file: string): Promise<Json> {
@@ -72,6 +97,7 @@ export async function inspectNpm(file: PackageFile): Promise<InspectedPackage | 
   const manifest = {
     dist: { tarball: `./-/${posix.basename(path)}`, ...(await hashesOf(file.file)) },
     ...Object.fromEntries(Object.entries(json).filter(([key]) => !/^(_|dist$|readme$)/.test(key))),
+    ...respelledFields(json),
     version,
     bin: commandsOf(name, json, files),
     bundleDependencies: json["bundleDependencies"] ?? json["bundledDependencies"],
@@ -79,7 +105,9 @@ export async function inspectNpm(file: PackageFile): Promise<InspectedPackage | 
       hasScript || (files.includes("binding.gyp") && json["gypfile"] !== false) || undefined,
     _hasShrinkwrap: files.includes("npm-shrinkwrap.json"),
   };
-  const text = JSON.stringify({ version, manifest, tags: [] } satisfies NpmEntry);
+  const tag = isObject(json["publishConfig"]) ? json["publishConfig"]["tag"] : undefined;
+  const tags = tag === undefined || tag === "latest" ? [] : [validTag(tag)];
+  const text = JSON.stringify({ version, manifest, tags, isAdded: true } satisfies NpmEntry);
   demand(text.length <= 2 * manifestMax.bytes, "it has too many commands");
   return { path, index: `${name}/index.json`, text };
 }

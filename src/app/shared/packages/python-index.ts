@@ -1,23 +1,51 @@
 // The index of pip: one page for each project, as HTML and as JSON.
 
 import type { Project, ProjectFile } from "../import/index.ts";
-import { canonicalVersion, pageKinds, tryReadPage, versionOf, writePage } from "../import/index.ts";
+import {
+  canonicalVersion,
+  comparePythonVersions,
+  normaliseName,
+  pageKinds,
+  tryReadPage,
+  versionOf,
+  writePage,
+} from "../import/index.ts";
+import { parseLeniently } from "../repository-layout/index.ts";
 import {
   applyEdit,
   foreignIndexError,
+  type ListedEntry,
+  type PackageFacts,
   type PackageFormat,
   type RepositoryView,
 } from "./package-format.ts";
-import { inspectPython, pythonEntry } from "./python-package.ts";
+import { inspectPython, type PythonEntry, pythonEntry } from "./python-package.ts";
 
 const nameOf = (path: string): string => path.split("/")[1] ?? "";
 
-/** Returns the entries of a page, by their paths in a repository. */
+/** Returns the entries of a page, by their paths in a repository. `added` are the files that no import brought. */
 export function pythonEntries(
   name: string,
   { files }: Project,
-): readonly (readonly [string, string])[] {
-  return files.map((file) => [`files/${name}/${file.filename}`, pythonEntry(file)]);
+  added: ReadonlySet<unknown> = new Set(),
+): readonly ListedEntry[] {
+  return files.map((file) => [
+    `files/${name}/${file.filename}`,
+    pythonEntry({ ...file, isAdded: added.has(file.filename) || undefined }),
+  ]);
+}
+
+/** Releases up to 0.4.0 refuse a page with the field `_added`, and so cannot delist those files. */
+function pageText(
+  kind: (typeof pageKinds)[number],
+  name: string,
+  texts: readonly string[],
+): string {
+  const files = texts.map((text) => JSON.parse(text) as PythonEntry);
+  const page = writePage(kind, name, pageOf(name, files));
+  const added = files.flatMap(({ filename, isAdded }) => (isAdded ? filename : []));
+  if (kind === "html" || added.length === 0) return page;
+  return `${JSON.stringify({ ...JSON.parse(page), _added: added }, null, 1)}\n`;
 }
 
 function pageOf(name: string, files: readonly ProjectFile[]): Project {
@@ -38,23 +66,46 @@ async function read(
   );
   if (await view.entry("simple/index.html")) throw foreignIndexError("simple/index.html");
   if (json === undefined && html === undefined) return [];
-  const files = tryReadPage("json", json ?? "")?.files;
-  const page = files && pageOf(name, files);
-  if (
-    page === undefined ||
-    writePage("json", name, page) !== json ||
-    writePage("html", name, page) !== html
-  )
+  const [page, { _added: added }] = [tryReadPage("json", json ?? ""), parseLeniently(json ?? "")];
+  const entries = page ? pythonEntries(name, page, new Set([added].flat())) : [];
+  const texts = entries.map(([, text]) => text);
+  if (pageText("json", name, texts) !== json || pageText("html", name, texts) !== html)
     throw foreignIndexError(`simple/${name}/index.html`);
-  return pythonEntries(name, page);
+  return entries;
 }
+
+function describe(path: string, text: string): PackageFacts {
+  const { filename, hashes, uploadTime, yanked, size, isAdded } = JSON.parse(text) as PythonEntry;
+  return {
+    name: nameOf(path),
+    version: versionOf(filename, nameOf(path)),
+    architecture: "",
+    summary: "",
+    timeMs: Date.parse(uploadTime ?? "") || undefined,
+    defaultPath: path,
+    files: [{ path, digest: hashes["sha256"] }],
+    marks: yanked === undefined ? [] : ["yanked"],
+    // Releases up to 0.4.0 marked no addition. Theirs have a size without a time, which indices rarely give.
+    isAdded: isAdded ?? (uploadTime === undefined && size !== undefined),
+  };
+}
+
+const changed = (text: string, change: Partial<PythonEntry>): string =>
+  pythonEntry({ ...(JSON.parse(text) as PythonEntry), ...change });
+
+/** Returns an entry that is yanked, with a reason if there is one, or no longer. */
+export const withYank = (text: string, yanked: PythonEntry["yanked"]): string =>
+  changed(text, { yanked });
 
 /** Wheels and source distributions. */
 export const pythonFormat: PackageFormat = {
   name: "python",
-  extension: /\.(whl|tar\.gz)$/,
-  packagePath: /^files\/[a-z0-9][a-z0-9-]*\/[^/]+-[^/]+\.(whl|zip|egg|tgz|tar\.(gz|bz2|xz))$/,
+  extension: /\.(whl|zip|tar\.gz)$/,
+  packagePath: /^files\/([a-z0-9][a-z0-9-]*)\/[^/]+-[^/]+\.(whl|zip|egg|tgz|tar\.(gz|bz2|xz))$/,
+  indexPath: /^simple\/[^/]+\/index\.json$/,
   inspect: inspectPython,
+  compareVersions: comparePythonVersions,
+  describe,
   identityOf(path) {
     const file = path.slice(path.lastIndexOf("/") + 1);
     const version = versionOf(file, nameOf(path));
@@ -69,19 +120,29 @@ export const pythonFormat: PackageFormat = {
     return kind && `simple/${nameOf(path)}/index.${kind === "html" ? "json" : "html"}`;
   },
   indicesOf: async (path) => [`simple/${nameOf(path)}/index.json`],
+  allIndices: async (view, names) =>
+    [...(names ?? (await view.list("simple")))].flatMap((name) =>
+      /^[\w.-]+$/.test(name) ? `simple/${normaliseName(name)}/index.json` : [],
+    ),
   read,
+  merge(listed, added, timeMs) {
+    const uploadTime = new Date(timeMs).toISOString();
+    const undated = [...new Map([...added, ...listed])].filter(([path, text]) => {
+      const { isAdded, timeMs: known } = describe(path, text);
+      return isAdded && known === undefined;
+    });
+    return new Map(
+      undated.map(([path, text]) => [path, changed(text, { uploadTime, isAdded: true })]),
+    );
+  },
   async write(edits, draft) {
     for (const [index, edit] of edits) {
       const name = nameOf(index);
-      const files = Array.from(
-        applyEdit(await read(index, draft), edit),
-        ([, text]) => JSON.parse(text) as ProjectFile,
-      );
-      const page = pageOf(name, files);
+      const texts = Array.from(applyEdit(await read(index, draft), edit), ([, text]) => text);
       for (const kind of pageKinds)
         await draft.write(
           `simple/${name}/index.${kind}`,
-          files.length === 0 ? undefined : Buffer.from(writePage(kind, name, page)),
+          texts.length === 0 ? undefined : Buffer.from(pageText(kind, name, texts)),
         );
     }
   },

@@ -9,7 +9,23 @@ import { demand, type InspectedPackage, type PackageFile, validField } from "./p
 
 const wheelName = /^[\w.]+-[\w.!+]+(-\d[\w.]*)?(-[\w.]+){3}\.whl$/;
 
-function fieldOf(metadata: Buffer, name: string): string | undefined {
+const specifier = /^(~=|===?|!=|[<>]=?) ?[\w.*+!-]+$/;
+
+/** A file of a project. */
+export type PythonEntry = ProjectFile & { readonly isAdded?: true | undefined };
+
+/** Installers ignore an invalid requirement in a package, but some fail on one in an index. */
+function respellRequirement(text: string | undefined): string | undefined {
+  const parts = text?.split(",").map((one) => one.trim().replace(/\s+/g, " "));
+  const isValid =
+    parts !== undefined &&
+    parts.length <= 64 &&
+    parts.every((one) => one.length < 64 && specifier.test(one));
+  return isValid ? parts.join(", ") : undefined;
+}
+
+/** Returns a field of core metadata. Throws BAD_PACKAGE if it is there twice. */
+export function fieldOf(metadata: Buffer, name: string): string | undefined {
   const ends = ["\n\n", "\n\r\n"].map((end) => metadata.indexOf(end)).filter((end) => end >= 0);
   const head = metadata.toString("utf8", 0, Math.min(metadata.length, ...ends));
   const lines = head.match(new RegExp(`(?<![^\\n])${name}:[^]*?(?=\\n(?![ \\t])|$)`, "gi")) ?? [];
@@ -19,7 +35,7 @@ function fieldOf(metadata: Buffer, name: string): string | undefined {
 }
 
 /** The text of an index entry. The page derives the URL from the name. */
-export function pythonEntry(file: Partial<ProjectFile>): string {
+export function pythonEntry(file: Partial<PythonEntry>): string {
   const {
     filename,
     hashes = {},
@@ -29,6 +45,7 @@ export function pythonEntry(file: Partial<ProjectFile>): string {
     size,
     uploadTime,
     provenance,
+    isAdded,
   } = file;
   const sorted = Object.fromEntries(Object.entries(hashes).sort());
   return JSON.stringify({
@@ -40,15 +57,17 @@ export function pythonEntry(file: Partial<ProjectFile>): string {
     size,
     uploadTime,
     provenance,
+    isAdded,
   });
 }
 
-/** Returns the path of a Python package, and its entry; `undefined` for a tarball without `PKG-INFO`. */
+/** Returns the path of a Python package, and its entry; `undefined` for an archive without `PKG-INFO`. */
 export async function inspectPython(file: PackageFile): Promise<InspectedPackage | undefined> {
   const isWheel = file.name.endsWith(".whl");
-  const metadata = isWheel
-    ? await readZipMember(file.file, /^[^/]+\.dist-info\/METADATA$/)
-    : (await readTarball(file, /^[^/]+\/PKG-INFO$/)).content;
+  const wanted = isWheel ? /^[^/]+\.dist-info\/METADATA$/ : /^[^/]+\/PKG-INFO$/;
+  const metadata = file.name.endsWith(".tar.gz")
+    ? (await readTarball(file, wanted)).content
+    : await readZipMember(file, wanted);
   if (metadata === undefined && !isWheel) return undefined;
   demand(metadata !== undefined, "it has no METADATA");
   const filename = validField("file name", file.name, isWheel ? wheelName : /^[\w.!+-]+$/);
@@ -60,13 +79,13 @@ export async function inspectPython(file: PackageFile): Promise<InspectedPackage
     normaliseName(filename).startsWith(`${name}-`) &&
     canonicalVersion(versionOf(filename, name)) === canonicalVersion(version);
   demand(isNamed, `its file name must name ${name} ${version}, as its metadata does`);
-  const python = fieldOf(metadata, "requires-python");
   const text = pythonEntry({
     filename,
     hashes: { sha256: file.digest },
-    requiresPython: python && validField("Requires-Python", python, /^[ -~]+$/),
+    requiresPython: respellRequirement(fieldOf(metadata, "requires-python")),
     metadata: isWheel ? { sha256: sha256(metadata) } : undefined,
     size: file.size,
+    isAdded: true,
   });
   return {
     path: `files/${name}/${filename}`,

@@ -2,12 +2,12 @@
 
 import { type FileHandle, open } from "node:fs/promises";
 import { readRange } from "./archives.ts";
-import { demand, type PackageFile } from "./package-format.ts";
+import { decodeLeniently, demand, type PackageFile } from "./package-format.ts";
 
 const leadBytes = 96;
 const headerMax = { tags: 1024, bytes: 32 * 1024 * 1024, values: 200_000 };
 /** Tags may overlap, so the texts that are read from one header have a limit of their own, bytes. */
-const textBytesMax = 8 * 1024 * 1024;
+const textBytesMax = headerMax.bytes;
 /** Type of a tag → bytes of each of its numbers. */
 const widths: Readonly<Record<number, number>> = { 3: 2, 4: 4, 5: 8 };
 const textTypes = [6, 8, 9];
@@ -43,6 +43,10 @@ export class RpmHeader {
     return new RpmHeader(start, tags, await readRange(file, start + 16, 16 * tags + bytes));
   }
 
+  has(tag: number): boolean {
+    return this.#tags.has(tag);
+  }
+
   numbers(tag: number): readonly number[] {
     const { type = 4, offset = 0, count = 0 } = this.#tags.get(tag) ?? {};
     const width = widths[type];
@@ -70,7 +74,7 @@ export class RpmHeader {
         end >= 0 && this.#textBytes <= textBytesMax,
         `its tag ${tag} is invalid, or too large`,
       );
-      texts.push(this.#data.toString("utf8", at, end));
+      texts.push(decodeLeniently(this.#data.subarray(at, end)));
       at = end + 1;
     }
     return texts;

@@ -1,6 +1,12 @@
 // Describes an RPM package as `primary.xml` and `filelists.xml` do.
 
-import { demand, type InspectedPackage, type PackageFile, validField } from "./package-format.ts";
+import {
+  demand,
+  type InspectedPackage,
+  type PackageFacts,
+  type PackageFile,
+  validField,
+} from "./package-format.ts";
 import { type RpmHeader, readRpm } from "./rpm-header.ts";
 
 const tags = {
@@ -22,6 +28,9 @@ const tags = {
   fileModes: 1030,
   fileFlags: 1037,
   sourcerpm: 1044,
+  noSource: 1051,
+  noPatch: 1052,
+  sourcePackage: 1106,
   directoryIndices: 1116,
   baseNames: 1117,
   directories: 1118,
@@ -51,14 +60,14 @@ const scriptFlags = 0x6e0;
 const ghostFlag = 0x40;
 /** dnf resolves dependencies on these files without `filelists.xml`. */
 const primaryFile = /^\/etc\/|bin\/|^\/usr\/lib\/sendmail$/;
-/** The characters of one package's attributes and texts. */
-const charactersMax = 12 * 1024 * 1024;
+/** The attributes and texts of one package, bytes. */
+const xmlBytesMax = 48 * 1024 * 1024;
 
 type Attributes = Readonly<Record<string, string | number | undefined>>;
 
 /** Writes the elements of one package, within one limit. */
 class XmlWriter {
-  #characters = 0;
+  #bytes = 0;
 
   /** XML cannot express most control characters, and one would make the whole index unreadable. */
   #escape(text: string): string {
@@ -66,8 +75,8 @@ class XmlWriter {
     const escaped = text
       .replace(/(?![\t\n\r])[\p{Cc}\uFFFE\uFFFF]/gu, "\uFFFD")
       .replace(/[&<>"\r]/g, (one) => `&#${one.charCodeAt(0)};`);
-    this.#characters += escaped.length + 16;
-    demand(this.#characters <= charactersMax, "it has too many files or dependencies");
+    this.#bytes += Buffer.byteLength(escaped) + 20;
+    demand(this.#bytes <= xmlBytesMax, "its paths and dependencies take more than 48 MiB");
     return escaped;
   }
 
@@ -121,6 +130,15 @@ function files(
   });
 }
 
+/** Some tools write no `SOURCERPM`. rpm then knows a source package by its tag, or by its files, which have no directory. */
+function architectureOf(header: RpmHeader): string {
+  const isSource =
+    !header.has(tags.sourcerpm) &&
+    (header.has(tags.sourcePackage) || header.texts(tags.directories)[0] === "");
+  if (!isSource) return validField("architecture", header.texts(tags.arch)[0], /^\w+$/);
+  return header.has(tags.noSource) || header.has(tags.noPatch) ? "nosrc" : "src";
+}
+
 /** Returns the path of an RPM package. Its text has the entries of both indices, with NUL between them. */
 export async function inspectRpm(file: PackageFile): Promise<InspectedPackage> {
   const { header, archiveBytes } = await readRpm(file);
@@ -132,8 +150,7 @@ export async function inspectRpm(file: PackageFile): Promise<InspectedPackage> {
   const [ver, rel] = (["version", "release"] as const).map((tag) =>
     validField(tag, text(tag), /^[\w.+~^]+$/),
   );
-  const arch =
-    text("sourcerpm") === undefined ? "src" : validField("architecture", text("arch"), /^\w+$/);
+  const arch = architectureOf(header);
   const path = `packages/${name}/${name}-${ver}-${rel}.${arch}.rpm`;
   const version = element("version", { epoch: number("epoch") ?? 0, ver, rel });
   const listed = files(header, xml);
@@ -167,3 +184,27 @@ export async function inspectRpm(file: PackageFile): Promise<InspectedPackage> {
   ]);
   return { path, index: "repodata/repomd.xml", text: `${primary}\0${filelist}` };
 }
+
+/** Implements `PackageFormat.describe`. */
+export function describeRpm(path: string, text: string): PackageFacts {
+  const field = (pattern: RegExp): string => pattern.exec(text)?.[1] ?? "";
+  const [name, architecture] = [field(/<name>([^<]*)/), field(/<arch>([^<]*)/)];
+  const [, epoch, ver, rel] = /<version epoch="(\d+)" ver="([^"]*)" rel="([^"]*)"/.exec(text) ?? [];
+  return {
+    name,
+    version: `${epoch === "0" ? "" : `${epoch}:`}${ver}-${rel}`,
+    architecture,
+    summary: field(/<summary>([^<]{0,300})/).replace(/&#(\d\d);/g, (_, code: string) =>
+      String.fromCharCode(Number(code)),
+    ),
+    timeMs: 1000 * Number(field(/ build="(\d{1,11})"/)) || undefined,
+    defaultPath: `packages/${name}/${name}-${ver}-${rel}.${architecture}.rpm`,
+    files: [{ path, digest: field(/pkgid="YES">(\w+)/) }],
+    marks: [],
+    isAdded: false,
+  };
+}
+
+/** Returns an entry whose package is at another path, which must need no escaping. */
+export const relocateRpm = (text: string, path: string): string =>
+  text.replace(/(?<=<location href=")[^"]*/, () => path);

@@ -3,7 +3,7 @@ import { foreignIndexError, type RepositoryDraft } from "./package-format.ts";
 /** A client that has just read an entry point must still find the index that it names. */
 const versionsKept = 32;
 const hashedFile =
-  /^(dists\/[^/]+\/[^/]+\/[^/]+\/by-hash\/SHA256\/|repodata\/)[0-9a-f]{64}[-a-z.]*$/;
+  /^(dists\/[^/]+\/[^/]+\/(debian-installer\/)?[^/]+\/by-hash\/SHA256\/|repodata\/)[0-9a-f]{64}[-a-z.]*$/;
 
 /**
  * Adds files that are named by their hash to the list at `path`, and deletes the oldest of each index. Every edit writes

@@ -3,14 +3,18 @@
  * the formats, which is in `app/shared/packages`. Start with `layout.ts`.
  */
 
-export type { FormatName } from "./layout.ts";
+export type { FormatName, RepositorySettings } from "./layout.ts";
 export {
+  gpgKeyPath,
   isBookkeeping,
   keyFileName,
   markerDirectory,
+  possibleRepositories,
   releaseDateS,
   removalRecord,
   removedDirectory,
+  removedPath,
+  settingsPath,
   signedPatterns,
 } from "./layout.ts";
 export {
@@ -22,5 +26,10 @@ export {
   tarballsIn,
   withoutFiles,
 } from "./served-indices.ts";
-export type { ClientUsage } from "./usage.ts";
+export type { ClientUsage, UsagePlace } from "./usage.ts";
 export { describeUsage, isAptName } from "./usage.ts";
+export {
+  compareDebianVersions,
+  compareRpmVersions,
+  compareSemanticVersions,
+} from "./version-order.ts";

@@ -1,6 +1,7 @@
 import type { BoundedMap } from "../../../../core/base/index.ts";
 import type { FairLimiter } from "../../../shared/async/index.ts";
 import type { PieceHashes } from "../api/piece-hashes.ts";
+import type { Catalogs } from "../repositories/catalogs.ts";
 import type { File } from "./file-headers.ts";
 import type { HotFiles } from "./hot-files.ts";
 import type { Listings } from "./listings.ts";
@@ -32,6 +33,9 @@ export interface RequestContext extends TreeExchange {
   readonly onBody?: (body: Buffer) => void;
   readonly listings: Listings;
   readonly pages: FairLimiter;
+  /** Apart from `pages`, since reading the indices for one can take seconds. */
+  readonly packagePages: FairLimiter;
+  readonly catalogs: Catalogs;
   readonly pieces: PieceHashes;
   readonly sign: ResponseSigner | undefined;
 }

@@ -1,14 +1,13 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, limits } from "../../../../core/base/index.ts";
-import type { ClientUsage } from "../../../shared/repository-layout/index.ts";
-import { describeUsage } from "../../../shared/repository-layout/index.ts";
 import { clientOf, runFairly } from "../limits/fair-share.ts";
 import { directoryPage, type ListedDirectory } from "../pages/listing.ts";
 import { pagePolicy } from "../pages/page.ts";
 import { verifiedLinks } from "../pages/verified-links.ts";
-import { baseUrlFor, downloadLink } from "../references.ts";
+import { downloadLink } from "../references.ts";
+import { tryServePackages, usageOf } from "../repositories/serve-packages.ts";
 import { traceNameIn } from "./archive-trace.ts";
-import { cacheControlFor, urlPath } from "./file-headers.ts";
+import { cacheControlFor } from "./file-headers.ts";
 import type { ListingPage, PageQuery } from "./listings.ts";
 import type { PathContext } from "./request-context.ts";
 import type { TreeLocation } from "./tree-location.ts";
@@ -43,6 +42,7 @@ export async function serveDirectory(
   root: Digest,
 ): Promise<FastifyReply> {
   const { host, listings, request } = context;
+  if (await tryServePackages(context, location)) return context.reply;
   const query = parsePageQuery(request);
   const listing = await listings.page(host.archive.directories, root, query);
   const { tree, names, record } = location;
@@ -55,22 +55,6 @@ export async function serveDirectory(
     usage: await usageOf(context, location),
     generated: traceNameIn(host, location, names),
     find: query.find,
-  });
-}
-
-/** A repository has few suites and components. */
-const usageNamesMax = 256;
-
-async function usageOf(
-  { host, request, path }: PathContext,
-  { record, tree, names }: TreeLocation,
-): Promise<readonly ClientUsage[]> {
-  const base = baseUrlFor(host, request);
-  if (base === undefined) return [];
-  return describeUsage(base + urlPath(path.split("/").filter(Boolean)), tree, async (below) => {
-    const entry = host.archive.entry(record, tree, [...names, ...below.split("/")]);
-    const isSmall = entry?.kind === "directory" && entry.count <= usageNamesMax;
-    return isSmall ? host.archive.directories.list(entry.root).map(({ name }) => name) : [];
   });
 }
 

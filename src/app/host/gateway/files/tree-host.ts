@@ -23,6 +23,12 @@ export interface DelayedHeights {
   earlierHeights(tree: string, path: string): Promise<readonly number[]>;
 }
 
+/** A public OpenPGP key. */
+export interface SigningKey {
+  readonly armoured: string;
+  readonly fingerprint: string;
+}
+
 /** Source of the trees served over HTTP: a host that stores them, or a proxy that fetches and verifies them. */
 export interface TreeHost {
   /** Newest height that is served. */
@@ -53,6 +59,8 @@ export interface TreeHost {
   heightAt(tsMs: number): Promise<number> | number;
   /** Returns the height that the register of this name holds. `undefined` if it holds none, or URLs may not use it. */
   readonly registerHeight?: (name: string) => Promise<number | undefined>;
+  /** Returns the writers' OpenPGP key that signs a path. */
+  readonly signingKey?: (tree: string, path: string) => SigningKey | undefined;
   /** Returns a trace file, like those of Debian's mirrors. */
   readonly trace?: (tsMs: number, master: string) => string;
   /** Base URL under which clients reach the host. Without it, the `Host` header of a request is used. */

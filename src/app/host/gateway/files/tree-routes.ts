@@ -9,6 +9,10 @@ import { clientOf } from "../limits/fair-share.ts";
 import { refusePath } from "../pages/refusal-page.ts";
 import { referenceTo } from "../references.ts";
 import { type Refusal, refuse } from "../refuse.ts";
+import { Catalogs } from "../repositories/catalogs.ts";
+import { tryRedirectToRegistry } from "../repositories/fallback-registry.ts";
+import { isFromBrowser, tryRedirectToPackage } from "../repositories/serve-packages.ts";
+import { trySendSigningKey } from "../repositories/signing-key.ts";
 import { trySendTrace } from "./archive-trace.ts";
 import { locateDelayed } from "./delayed-location.ts";
 import {
@@ -35,6 +39,9 @@ import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-locati
 import { findWithdrawn } from "./withdrawn-versions.ts";
 import { refuseIfWithheld, sendNotices } from "./withheld.ts";
 
+const readOnlyMessage =
+  "trees support only GET and HEAD. To upload packages with your own tool, run it like this: smalti add TREE --run 'npm publish'";
+
 /** Serves trees over HTTP: `/TREE/path` is the newest state, `/@HEIGHT/TREE/path` an earlier one. */
 export function treeRoutes(
   server: FastifyInstance,
@@ -44,7 +51,8 @@ export function treeRoutes(
   const responses = new BoundedMap<string, FileResponse>(responsesMax, "all");
   const listings = new Listings();
   const pieces = new PieceHashes();
-  const pages = new FairLimiter(1);
+  const [pages, packagePages] = [new FairLimiter(1), new FairLimiter(1)];
+  const catalogs = new Catalogs();
   const hot = new HotFiles(server, currentHost);
   let cachedFor: TreeHost | undefined;
   // After a refounding, a height may name other content.
@@ -63,6 +71,8 @@ export function treeRoutes(
         hot,
         listings,
         pages,
+        packagePages,
+        catalogs,
         pieces,
         request,
         reply,
@@ -73,12 +83,11 @@ export function treeRoutes(
   server.addHook("onRequest", async (request, reply) => {
     if (request.method === "GET" || request.method === "HEAD" || request.url.startsWith(apiPrefix))
       return;
-    return refuse(
-      reply.header("allow", "GET, HEAD"),
-      405,
-      "NOT_ALLOWED",
-      "trees support only GET and HEAD",
-    );
+    // npm shows only the field `error`.
+    return reply
+      .code(405)
+      .headers({ allow: "GET, HEAD", "cache-control": "no-store" })
+      .send({ code: "NOT_ALLOWED", message: readOnlyMessage, error: readOnlyMessage });
   });
 }
 
@@ -130,7 +139,11 @@ async function serve(context: RequestContext): Promise<FastifyReply> {
   if (path === undefined)
     return refuse(reply, 400, "BAD_PATH", "the path is not valid percent-encoded UTF-8");
   // A height never changes, so its responses can be cached. The client chooses two parts of the key.
-  const key = JSON.stringify([host.servedHeight, jsonAccept(request), path]);
+  const key = JSON.stringify([
+    host.servedHeight,
+    isFromBrowser(request) || jsonAccept(request),
+    path,
+  ]);
   const cached = responses.get(key);
   if (cached !== undefined && host.blobs.has(cached.file.digest))
     return sendFile(withHotCache(context, cached), cached);
@@ -166,7 +179,7 @@ async function serveLocation(context: PathContext, location: TreeLocation): Prom
 const withSlash = ({ host, rawPath }: PathContext): string =>
   referenceTo(`${rawPath}/`, { from: rawPath, host });
 
-/** Serves a generated file (metalink or trace) at a path where the tree has none, or refuses the request. */
+/** Serves a generated file (metalink, trace or key) at a path where the tree has none, or refuses the request. */
 async function serveUnresolved(
   context: PathContext,
   location: TreeLocation,
@@ -175,6 +188,7 @@ async function serveUnresolved(
   const { reply, path, rawPath } = context;
   if (await trySendMetalink(context, location, rawPath)) return reply;
   if (await trySendTrace(context, location)) return reply;
+  if (trySendSigningKey(context, location) || (await tryRedirectToRegistry(context))) return reply;
   if (refusal.isAbsent === true && !location.isPinned)
     await context.sign?.(context, {
       status: 404,
@@ -197,6 +211,7 @@ function serveEntry(
   const { reply, path } = context;
   if (entry.kind === "directory") {
     const index = findIndexFile(context, location);
+    if (index?.type !== undefined && tryRedirectToPackage(context, location)) return reply;
     if (index !== undefined && (location.hasSlash || index.isRequested))
       return serveFile(context, { ...location, names: index.names }, index.file, index.type);
     if (!location.hasSlash)

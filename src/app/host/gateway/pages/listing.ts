@@ -3,7 +3,8 @@ import type { NamedEntry } from "../../../../core/mirror/index.ts";
 import { consoleRoute } from "../../../shared/api/index.ts";
 import type { ClientUsage } from "../../../shared/repository-layout/index.ts";
 import type { ListingPage } from "../files/listings.ts";
-import { dateText, escapeHtml, htmlPage } from "./page.ts";
+import { installSection } from "./package-pages.ts";
+import { breadcrumbs, dateText, escapeHtml, htmlPage } from "./page.ts";
 import { type VerifiedLinks, verifiedAttribute, verifiedNote } from "./verified-links.ts";
 
 /** A listing with at least this many entries has a search field. */
@@ -78,36 +79,22 @@ export function directoryPage(page: ListedDirectory): string {
     moniker: escapeHtml(moniker),
     up: rootHref,
     body: `<div class="head"><h1>${breadcrumbs(names)}</h1>${searchField(page)}</div>
-${(page.usage ?? []).map(usageSection).join("")}<details><summary>${isRoot ? "Verify these files" : "Download and verify these files"}</summary>${intro}${howToInstall}</details>${page.verified ? verifiedNote(page.verified, rootHref) : ""}
+${(page.usage ?? []).map((one) => installSection(one)).join("")}<details><summary>${isRoot ? "Verify these files" : "Download and verify these files"}</summary>${intro}${howToInstall}</details>${page.verified ? verifiedNote(page.verified, rootHref) : ""}
 <table class="files"><thead><tr><th aria-sort="ascending">Name</th><th class="n">Size</th><th class="n">Last modified (UTC)</th></tr></thead>
 <tbody>${parent}${rows}${generatedRow(page)}</tbody></table>
 ${footer(page, rootHref)}`,
   });
 }
 
-const usageSection = ({ client, lines }: ClientUsage): string =>
-  `<details><summary>Install with ${client}</summary>${lines.map((line) => `<p><kbd>${escapeHtml(line)}</kbd></p>`).join("")}</details>`;
-
 function generatedRow({ generated: name, entries, find }: ListedDirectory): string {
   if (name === undefined || find !== "" || entries.some((entry) => entry.name === name)) return "";
   return `<tr><td><a href="${encodeURIComponent(name)}">${escapeHtml(name)}</a></td><td></td><td></td></tr>`;
 }
 
-function breadcrumbs(names: readonly string[]): string {
-  const all = ["Files", ...names];
-  const last = all.length - 1;
-  return all
-    .map((name, i) =>
-      i === last
-        ? escapeHtml(name)
-        : `<a href="${"../".repeat(last - i)}" rel="nofollow">${escapeHtml(name)}</a>`,
-    )
-    .join(" <span>/</span> ");
-}
-
-function searchField({ total, find }: ListedDirectory): string {
+function searchField({ total, find, usage = [] }: ListedDirectory): string {
+  const isRepository = usage.length > 0;
   if (total < searchEntriesMin && find === "") return "";
-  return `<form role="search"><input type="search" name="find" value="${escapeHtml(find)}" aria-label="Search this directory by name" placeholder="Search ${total} entries" autocomplete="off" spellcheck="false"></form>`;
+  return `<form role="search">${isRepository ? '<input type="hidden" name="files">' : ""}<input type="search" name="find" value="${escapeHtml(find)}" aria-label="Search this directory by name" placeholder="Search ${total} entries" autocomplete="off" spellcheck="false"></form>`;
 }
 
 function footer(page: ListedDirectory, rootHref: string): string {
@@ -118,7 +105,7 @@ function footer(page: ListedDirectory, rootHref: string): string {
       : entries.length === total
         ? `${total} ${total === 1 ? "entry" : "entries"}`
         : `${entries.length} of ${total} entries`;
-  const searchQuery = find === "" ? "" : `find=${encodeURIComponent(find)}&amp;`;
+  const searchQuery = `${page.usage?.length ? "files&amp;" : ""}${find === "" ? "" : `find=${encodeURIComponent(find)}&amp;`}`;
   const next =
     more === undefined
       ? ""

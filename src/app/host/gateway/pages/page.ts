@@ -23,6 +23,17 @@ export function dateText(ms: number | undefined): string {
   return ms === undefined ? "" : new Date(ms).toISOString().slice(0, 16).replace("T", " ");
 }
 
+/** Returns the links to the directories above a page. `below` names a page that is a query of the last directory. */
+export function breadcrumbs(names: readonly string[], below?: string): string {
+  const all = ["Files", ...names];
+  const links = all.map(
+    (name, i) =>
+      `<a href="${"../".repeat(names.length - i) || "./"}" rel="nofollow">${escapeHtml(name)}</a>`,
+  );
+  const last = escapeHtml(below ?? all.at(-1) ?? "");
+  return [...(below === undefined ? links.slice(0, -1) : links), last].join(" <span>/</span> ");
+}
+
 const style = `:root{color-scheme:light dark;--paper:#fff;--ink:#161b25;--soft:#596273;--line:#dde1e8;--link:#1f4f96;--good:#1c6b3a;--warn:#8a5300;--bad:#b3261e}
 @media (prefers-color-scheme:dark){:root{--paper:#11151c;--ink:#e4e8ef;--soft:#9aa5b6;--line:#2b323e;--link:#5f97e2;--good:#6fcf97;--warn:#e8b04b;--bad:#ff8a80}}
 *{box-sizing:border-box}
@@ -53,6 +64,8 @@ dl{display:grid;grid-template-columns:minmax(6rem,max-content) minmax(55%,1fr);g
 .hosts td:first-child{width:auto;min-width:4rem}.hosts td:last-child{overflow-wrap:anywhere}
 summary{cursor:pointer;color:var(--link);font-size:.875rem}[aria-sort]::after{content:" ↑"/""}
 output{font-size:.875rem;color:var(--soft)}[data-smalti-state=failed]+output{color:var(--bad)}
+.packages td{padding-block:.5rem;vertical-align:top}.packages td:first-child{width:60%}.packages td:nth-child(2){min-width:6rem;overflow-wrap:anywhere}
+details>p>kbd:only-child{padding:.375rem .625rem;background:color-mix(in srgb,var(--ink) 5%,var(--paper))}
 kbd{display:block;margin-top:.25rem;font:.875rem ui-monospace,"SF Mono",Consolas,monospace;user-select:all}
 @media (max-width:36rem){nav{margin:0}form,input{width:100%}:is(th,td)+:is(th,td){padding-left:.75rem;font-size:.75rem}td{height:2.25rem}.files tr>:nth-child(3){display:none}header{padding:.5rem 0;gap:0 .75rem}.head{margin-top:.75rem}}`;
 
@@ -60,7 +73,7 @@ kbd{display:block;margin-top:.25rem;font:.875rem ui-monospace,"SF Mono",Consolas
  * Filters a listing as the user types. Enter submits the search to the host, which searches all pages. Also loads
  * the download script, where it can work (`verified-links.ts`).
  */
-const script = `const f=document.querySelector("[name=find]"),r=[...document.querySelectorAll("tbody tr")].slice(1);
+const script = `const f=document.querySelector("[name=find]"),r=[...document.querySelectorAll(".files tbody tr")].slice(1);
 f?.addEventListener("input",()=>{const t=f.value.trim().toLowerCase();for(const x of r)x.hidden=!x.cells[0].textContent.toLowerCase().includes(t)});
 const v=document.getElementById("verified");
 if(v&&isSecureContext){const s=document.createElement("script");Object.assign(s.dataset,v.dataset);s.src=v.dataset.src;s.onload=()=>{v.hidden=false};document.head.append(s)}`;

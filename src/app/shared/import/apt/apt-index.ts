@@ -4,7 +4,7 @@ import { gunzip } from "node:zlib";
 import { run } from "../command.ts";
 import type { ExpectedContent } from "../http/archive-client.ts";
 import { hashFields, isSize, normalisePath, parseSumLine } from "./apt-release.ts";
-import { fieldOf, linesOf, type Stanza, stanzasOf } from "./deb822.ts";
+import { fieldOf, linesOf, type Stanza } from "./deb822.ts";
 
 /** Largest index in bytes, compressed or not. */
 export const indexBytesMax = 1024 * 1024 * 1024;
@@ -38,16 +38,12 @@ export interface PackageFile {
   readonly expected: ExpectedContent;
 }
 
-/** Yields the files that an index of binary or source packages names. */
-export function* packageFilesIn(
+/** Returns the files that an entry of an index of binary or source packages names. */
+export const packageFilesOf = (
   kind: "Packages" | "Sources",
-  text: string,
-): Generator<PackageFile> {
-  for (const stanza of stanzasOf(text)) {
-    if (kind === "Sources") yield* sourcePackageFiles(stanza);
-    else yield binaryPackageFile(stanza);
-  }
-}
+  stanza: Stanza,
+): readonly PackageFile[] =>
+  kind === "Sources" ? sourcePackageFiles(stanza) : [binaryPackageFile(stanza)];
 
 function binaryPackageFile(stanza: Stanza): PackageFile {
   const spelled = fieldOf(stanza, "Filename") ?? "";

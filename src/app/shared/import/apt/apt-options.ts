@@ -6,6 +6,8 @@ export interface AptOptions {
   readonly components: readonly string[];
   /** Empty: all architectures of the suite. `source` stands for source packages. */
   readonly architectures: readonly string[];
+  /** `NAME` or `NAME=VERSION`: only these packages, and their dependencies. Default: all. */
+  readonly packages?: readonly string[];
   /** Keyring with the keys of which one must have signed the Release file. Without it, signatures are not checked. */
   readonly keyring?: string;
 }

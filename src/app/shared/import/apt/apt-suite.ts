@@ -14,7 +14,7 @@ import {
   compressionSuffixes,
   indexBytesMax,
   type PackageFile,
-  packageFilesIn,
+  packageFilesOf,
   readIndex,
 } from "./apt-index.ts";
 import type { AptOptions } from "./apt-options.ts";
@@ -27,7 +27,9 @@ import {
   readRelease,
   stemOf,
 } from "./apt-release.ts";
+import type { AptSelection } from "./apt-selection.ts";
 import { unverifiedText, verifiedText } from "./apt-signature.ts";
+import { stanzasOf } from "./deb822.ts";
 
 const releaseBytesMax = 16 * 1024 * 1024;
 const releaseNames = ["InRelease", "Release", "Release.gpg"] as const;
@@ -39,6 +41,7 @@ interface SuiteContext extends AptOptions {
   /** Directory of the import, which persists between runs. */
   readonly work: string;
   readonly progress: ImportProgress;
+  readonly selection: AptSelection | undefined;
 }
 
 /** Indices of content that is not imported. Clients that find them would request that content. */
@@ -53,6 +56,8 @@ export class Suite {
   readonly #context: SuiteContext;
   /** Directory of the Release file, with a trailing slash: below `dists`, or anywhere in a flat archive. */
   readonly #dist: string;
+  /** Those that the indices list, until they are fetched. Bound: `limits.changesMax`. */
+  readonly #packageFiles = new Map<string, PackageFile>();
 
   constructor(context: SuiteContext, name: string) {
     this.name = name;
@@ -94,13 +99,12 @@ export class Suite {
     return verifiedText(keyring, signed, work);
   }
 
-  /** Imports the selected indices and the packages that they list. Returns the `by-hash` paths of the indices. */
-  async fetch(release: Release | undefined): Promise<readonly string[]> {
+  /** Imports the selected indices. Returns their `by-hash` paths. */
+  async fetchIndices(release: Release | undefined): Promise<readonly string[]> {
     const byHash: string[] = [];
     const skipped: SkippedIndices = new Map();
     const indices =
       release === undefined ? defaultFlatIndices : this.#selectIndices(release, skipped);
-    const packageFiles = new Map<string, PackageFile>();
     let count = 0;
     for (const group of groupVariants(indices)) {
       const fetched = await this.#fetchVariants(
@@ -108,27 +112,31 @@ export class Suite {
         release?.isByHash === true ? byHash : undefined,
       );
       if (fetched.length === 0 && release !== undefined) this.#reportMissing(group, skipped);
-      if (await this.#collectPackages(fetched, packageFiles)) count++;
+      if (await this.#collectPackages(fetched)) count++;
     }
     if (count === 0)
       throw new SourceError(
         `${this.#context.url}: the suite ${this.name} has no Packages or Sources for the given --component and --arch`,
       );
     this.#reportSkipped(skipped);
-    await this.#fetchPackages(packageFiles);
     return byHash;
   }
 
-  /** Adds the files that an index lists to `packageFiles`. Returns whether it is an index of packages. */
-  async #collectPackages(
-    variants: readonly string[],
-    packageFiles: Map<string, PackageFile>,
-  ): Promise<boolean> {
+  /** Notes the files that an index lists. Returns whether it is an index of packages. */
+  async #collectPackages(variants: readonly string[]): Promise<boolean> {
     const [path = ""] = variants;
     const kind = packageIndexKind(path);
     if (kind === undefined) return false;
     const text = await readIndex(variants.map((variant) => this.#context.staging.file(variant)));
-    for (const file of packageFilesIn(kind, text)) this.#addPackage(packageFiles, file, path);
+    for (const stanza of stanzasOf(text)) {
+      const files = packageFilesOf(kind, stanza);
+      for (const file of files) this.#addPackage(file, path);
+      this.#context.selection?.add(
+        kind,
+        stanza,
+        files.map((file) => file.path),
+      );
+    }
     return true;
   }
 
@@ -143,18 +151,17 @@ export class Suite {
     return web.download(urlBelow(url, from), { staging, path }, expected);
   }
 
-  async #fetchPackages(files: ReadonlyMap<string, PackageFile>): Promise<void> {
-    await forEachFailFast(
-      files.values(),
-      concurrentRequestsMax,
-      async ({ path, spelled, expected }) => {
-        if (this.#context.progress.filter?.excludes(path, false) === true) return;
-        if (await this.#fetchFile(path, expected)) return;
-        // Object stores do not merge slashes, so the file may exist only under the spelling that apt requests.
-        if (spelled !== path && (await this.#fetchFile(path, expected, spelled))) return;
-        this.#context.progress.onOmitted?.(path, "an index names it, but it does not exist");
-      },
-    );
+  /** Imports the packages that the indices list: all, or those at some paths. */
+  async fetchPackages(paths?: ReadonlySet<string>): Promise<void> {
+    const files = [...this.#packageFiles.values()].filter(({ path }) => paths?.has(path) ?? true);
+    this.#packageFiles.clear();
+    await forEachFailFast(files, concurrentRequestsMax, async ({ path, spelled, expected }) => {
+      if (this.#context.progress.filter?.excludes(path, false) === true) return;
+      if (await this.#fetchFile(path, expected)) return;
+      // Object stores do not merge slashes, so the file may exist only under the spelling that apt requests.
+      if (spelled !== path && (await this.#fetchFile(path, expected, spelled))) return;
+      this.#context.progress.onOmitted?.(path, "an index names it, but it does not exist");
+    });
   }
 
   #selectIndices({ indices }: Release, skipped: SkippedIndices): readonly AptIndex[] {
@@ -168,7 +175,8 @@ export class Suite {
     });
   }
 
-  #addPackage(packageFiles: Map<string, PackageFile>, file: PackageFile, index: string): void {
+  #addPackage(file: PackageFile, index: string): void {
+    const packageFiles = this.#packageFiles;
     const { progress, url } = this.#context;
     const hasHash = Object.keys(file.expected).length > 0;
     if (file.path === "") progress.onOmitted?.(index, "it has a package without a file name");

@@ -1,4 +1,5 @@
 import { ArchiveClient, urlBelow } from "../http/archive-client.ts";
+import { formatNames } from "../left-out.ts";
 import type { PublishedFiles } from "../published-files.ts";
 import type { Claim, ImportProgress, Mismatch, Source } from "../source.ts";
 import { SourceError } from "../source-error.ts";
@@ -7,6 +8,7 @@ import { Staging } from "../staging.ts";
 import { forgetLastImport, keepEarlierIndices } from "./apt-by-hash.ts";
 import type { AptOptions } from "./apt-options.ts";
 import { checkSelection, type Release } from "./apt-release.ts";
+import { AptSelection } from "./apt-selection.ts";
 import { Suite } from "./apt-suite.ts";
 
 /** A Debian archive: the indices of its suites, and the packages that they name. */
@@ -29,7 +31,9 @@ export class AptSource implements Source {
     const web = new ArchiveClient(this.#guard, progress);
     try {
       const staging = await Staging.open(work, published);
-      const archive = { ...this.#options, web, url: this.#url, staging, work, progress };
+      const { packages = [] } = this.#options;
+      const selection = packages.length > 0 ? new AptSelection(packages) : undefined;
+      const archive = { ...this.#options, web, url: this.#url, staging, work, progress, selection };
       const suites = new Map<Suite, Release | undefined>();
       for (const name of this.#options.suites) {
         const suite = new Suite(archive, name);
@@ -37,8 +41,11 @@ export class AptSource implements Source {
       }
       this.#checkSelection(suites, progress);
       const byHash = new Set<string>();
-      for (const [suite, release] of suites)
-        for (const path of await suite.fetch(release)) byHash.add(path);
+      for (const [suite, release] of suites) {
+        for (const path of await suite.fetchIndices(release)) byHash.add(path);
+        if (selection === undefined) await suite.fetchPackages();
+      }
+      if (selection !== undefined) await fetchSelected(selection, suites.keys(), progress);
       await keepEarlierIndices(work, byHash, staging);
       return await staging.finish();
     } finally {
@@ -67,4 +74,18 @@ export class AptSource implements Source {
       await web.close();
     }
   }
+}
+
+async function fetchSelected(
+  selection: AptSelection,
+  suites: Iterable<Suite>,
+  { onNote }: ImportProgress,
+): Promise<void> {
+  const { paths, missing } = selection.resolve();
+  if (missing.length > 0)
+    onNote?.(
+      `these suites lack the dependencies ${formatNames(missing)}; users need another source for them`,
+    );
+  onNote?.("the signed indices stay as they are, and so also list packages that are not imported");
+  for (const suite of suites) await suite.fetchPackages(paths);
 }

@@ -1,20 +1,11 @@
 import { readFile } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
-import { decodeTextFile } from "../../../../core/base/index.ts";
+import { decodeTextFile, messageOf } from "../../../../core/base/index.ts";
 import { SourceError } from "../source-error.ts";
+import { readOtherLock } from "./other-locks.ts";
 
-/**
- * A version, with the hashes that a lock file gives; or, for a package from outside the registry, its kind of origin.
- */
-export type PackageRequest =
-  | {
-      readonly version: string;
-      readonly integrity?: string | undefined;
-      /** Host of the registry in the lock file. */
-      readonly host?: string | undefined;
-    }
-  | { readonly elsewhere: string };
+import type { PackageRequest } from "./package-request.ts";
 
 /** Package names and their requested versions; an empty list means all versions. */
 export type Selection = Iterable<readonly [name: string, requests: readonly PackageRequest[]]>;
@@ -41,12 +32,18 @@ const lockFile = v.object({
 type Packages = v.InferOutput<typeof lockFile>["packages"];
 type Installed = Packages[string];
 
-/** Reads a `package-lock.json` (lock file version 2 or 3) and selects its packages. */
+/** Reads a lock file of npm (version 2 or 3), pnpm or Yarn, and selects its packages. */
 export async function readLock(file: string): Promise<Selection> {
   const bytes = await readFile(file).catch(() => {
     throw new SourceError(`cannot read ${file}`);
   });
-  return parseLock(decodeTextFile(bytes, file), file);
+  const source = decodeTextFile(bytes, file);
+  const other = await readOtherLock(source).catch((cause: unknown) => {
+    throw new SourceError(`cannot use the lock file ${file}: ${messageOf(cause).split("\n")[0]}`, {
+      cause,
+    });
+  });
+  return other?.map(([name, request]) => [name, [request]] as const) ?? parseLock(source, file);
 }
 
 function parseLock(json: string, file: string): Selection {
@@ -54,7 +51,9 @@ function parseLock(json: string, file: string): Selection {
   try {
     value = JSON.parse(json);
   } catch {
-    throw new SourceError(`${file} is not JSON; --lock takes the package-lock.json of npm`);
+    throw new SourceError(
+      `${file} is not JSON; --lock takes a package-lock.json, a pnpm-lock.yaml or a yarn.lock`,
+    );
   }
   const parsed = v.safeParse(lockFile, value);
   if (!parsed.success)

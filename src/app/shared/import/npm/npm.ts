@@ -2,6 +2,7 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import ssri from "ssri";
 import { ArchiveClient, concurrentRequestsMax } from "../http/archive-client.ts";
+import { formatNames, noteOmittedDependencies } from "../left-out.ts";
 import type { PublishedFiles } from "../published-files.ts";
 import type { Absence, FetchedPackage, RegistryPackage } from "../source.ts";
 import {
@@ -21,7 +22,7 @@ import {
 import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
-import type { PackageRequest, Selection } from "./npm-lock.ts";
+import type { Selection } from "./npm-lock.ts";
 import {
   integrityOf,
   isSubsetOfPackument,
@@ -31,6 +32,7 @@ import {
   tarballName,
   tarballUrl,
 } from "./npm-packument.ts";
+import type { PackageRequest } from "./package-request.ts";
 
 export { readLock } from "./npm-lock.ts";
 
@@ -64,6 +66,8 @@ interface ImportContext {
   readonly web: ArchiveClient;
   readonly staging: Staging;
   readonly progress: ImportProgress;
+  /** The dependencies of the versions that no lock file has chosen. */
+  readonly needed: Set<string>;
 }
 
 /** Some packages of an npm registry: packuments at `NAME/index.json`, tarballs at `NAME/-/FILE.tgz`. */
@@ -89,7 +93,7 @@ export class NpmSource implements Source {
       );
     const web = new ArchiveClient(this.#guard, progress);
     try {
-      const staging = await Staging.open(work, published);
+      const [staging, needed] = [await Staging.open(work, published), new Set<string>()];
       await forEachFailFast(selection, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchPackument(web, name);
         if (upstream === undefined && isFromOtherRegistry(versions, this.#url))
@@ -103,11 +107,12 @@ export class NpmSource implements Source {
                 absences: [{ error: new SourceError(`${this.#url} has no package ${name}`) }],
               }
             : await fetchPackage(
-                { web, staging, progress },
+                { web, staging, progress, needed },
                 { name, upstream, requests: versions },
               );
         reportPackage({ kind: "npm", name, packument: upstream, ...fetched }, progress);
       });
+      noteOmittedDependencies(needed, selection, progress.onNote);
       return await staging.finish();
     } finally {
       await web.close();
@@ -217,11 +222,6 @@ function selectFromRegistry(selection: Selection, { onNote }: ImportProgress): R
   return selected;
 }
 
-function formatNames(names: readonly string[]): string {
-  const more = names.length - listedMax;
-  return `${names.slice(0, listedMax).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
-}
-
 interface PackageSelection {
   readonly name: string;
   readonly upstream: Packument;
@@ -248,6 +248,9 @@ async function fetchPackage(
       fetched.set(version, path);
   }
   if (fetched.size === 0) return { files: [], absences };
+  if (!requests.some((one) => "integrity" in one))
+    for (const one of [...fetched.keys()].flatMap((version) => dependenciesOf(upstream, version)))
+      context.needed.add(one);
   const reduced = selectVersions(upstream, new Set(fetched.keys()));
   const [latest, upstreamLatest] = [reduced, upstream].map(
     (packument) => packument["dist-tags"]["latest"],
@@ -258,6 +261,12 @@ async function fetchPackage(
     );
   await context.staging.writeText(`${name}/index.json`, JSON.stringify(reduced));
   return { files: [...fetched.values()], absences };
+}
+
+function dependenciesOf({ versions }: Packument, version: string): readonly string[] {
+  return Object.entries(Object(versions[version]?.["dependencies"])).map(
+    ([name, range]) => /^npm:(@?[^@]+)/.exec(String(range))?.[1] ?? name,
+  );
 }
 
 /** Returns the chosen versions, with the hashes of lock files. Adds those that the registry lacks to `absences`. */

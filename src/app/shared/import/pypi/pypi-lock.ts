@@ -1,5 +1,5 @@
-// Reads pip's requirements files with pinned versions, and `pylock.toml` (PEP 751). Markers are ignored, so a mirror has
-// the packages of all platforms.
+// Reads pip's requirements files with pinned versions, `pylock.toml` (PEP 751) and `uv.lock`. Markers are ignored, so a
+// mirror has the packages of all platforms.
 
 import { parse } from "smol-toml";
 import * as v from "valibot";
@@ -43,6 +43,33 @@ function readPylock(text: string, onNote: Note): readonly LockedProject[] {
   });
 }
 
+const uvFile = v.object({ hash: v.optional(v.string(), "") });
+const uvLock = v.object({
+  version: v.literal(1, "it is no uv.lock of version 1"),
+  package: v.array(
+    v.object({
+      name: v.string(),
+      version: v.optional(v.string()),
+      source: v.record(v.string(), v.unknown()),
+      sdist: v.optional(uvFile),
+      wheels: v.optional(v.array(uvFile), []),
+    }),
+  ),
+});
+
+function readUvLock(text: string, onNote: Note): readonly LockedProject[] {
+  return v
+    .parse(uvLock, parse(text))
+    .package.flatMap(({ name, version, source, sdist, wheels }) => {
+      const hashes = [...wheels, ...(sdist ? [sdist] : [])].flatMap(
+        ({ hash }) => /^sha256:(.*)/.exec(hash)?.[1] ?? [],
+      );
+      if ("registry" in source && version !== undefined) return { name, version, hashes };
+      if (!Object.values(source).includes(".")) onNote(elsewhere(name));
+      return [];
+    });
+}
+
 /** Options that choose where and how pip installs, and not what. */
 const ignoredOption =
   /^(-[if]\b|--((extra-)?index-url|find-links|trusted-host|(no|only|prefer)-binary|no-index|pre|require-hashes)\b)/;
@@ -83,10 +110,9 @@ export async function readPythonLock(
   onNote: Note,
 ): Promise<readonly LockedProject[]> {
   try {
-    const locked = (file.endsWith(".toml") ? readPylock : readRequirements)(
-      await readUserText(file),
-      onNote,
-    );
+    const text = await readUserText(file);
+    const readOther = /^\[\[package\]\]/m.test(text) ? readUvLock : readRequirements;
+    const locked = (file.endsWith(".toml") ? readPylock : readOther)(text, onNote);
     return locked.map(({ name, version, hashes }) => ({
       name: normaliseName(name),
       version,

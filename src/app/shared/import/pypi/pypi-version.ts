@@ -86,3 +86,40 @@ export function canonicalVersion(text: string): string {
   const { version, local = "" } = normalise(text);
   return `${version}+${local}`;
 }
+
+/** Returns the parts by which versions are ordered (PEP 440, "Summary of permitted suffixes and relative ordering"). */
+function orderOf(text: string): readonly (readonly (number | string)[])[] {
+  const { version, local } = normalise(text);
+  const [, epoch, release = "", stage, pre, post, dev] =
+    /^(\d+)!([\d.]+)\.(?:(a|b|rc)(\d+))?\.(?:post(\d+))?\.(?:dev(\d+))?$/.exec(version) ?? [];
+  if (epoch === undefined) return [[-1], [text]];
+  const stageless = post === undefined && dev !== undefined ? -1 : 3;
+  return [
+    [Number(epoch)],
+    release.split(".").map(Number),
+    [stage === undefined ? stageless : ["a", "b", "rc"].indexOf(stage), Number(pre ?? 0)],
+    [Number(post ?? -1), Number(dev ?? Number.MAX_VALUE)],
+    local?.split(".").map((part) => (/^\d+$/.test(part) ? Number(part) : part)) ?? [],
+  ];
+}
+
+/** A missing part comes before a text, and that before a number. */
+function compareParts(a: number | string | undefined, b: number | string | undefined): number {
+  const rank = (part: unknown): number => ["undefined", "string", "number"].indexOf(typeof part);
+  return rank(a) - rank(b) || Number((a ?? 0) > (b ?? 0)) - Number((a ?? 0) < (b ?? 0));
+}
+
+/** Negative if `a` is older. An invalid version is older than all valid ones. */
+export function comparePythonVersions(a: string, b: string): number {
+  const other = orderOf(b);
+  for (const [i, parts] of orderOf(a).entries())
+    for (let j = 0; j < Math.max(parts.length, other[i]?.length ?? 0); j++) {
+      const order = compareParts(parts[j], other[i]?.[j]);
+      if (order !== 0) return order;
+    }
+  return 0;
+}
+
+/** Whether installers take a version only on request. */
+export const isPrerelease = (text: string): boolean =>
+  /\.(a|b|rc|dev)\d/.test(normalise(text).version);

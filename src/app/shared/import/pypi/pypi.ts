@@ -4,6 +4,7 @@ import {
   concurrentRequestsMax,
   type ExpectedContent,
 } from "../http/archive-client.ts";
+import { noteOmittedDependencies } from "../left-out.ts";
 import type { PublishedFiles } from "../published-files.ts";
 import type { Absence, RegistryPackage } from "../source.ts";
 import {
@@ -23,6 +24,7 @@ import {
 import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
+import { requiredProjects } from "./pypi-dependencies.ts";
 import type { LockedProject } from "./pypi-lock.ts";
 import { withLockedFiles } from "./pypi-lock.ts";
 import { type Project, type ProjectFile, pageKinds, readPage, writePage } from "./pypi-page.ts";
@@ -94,6 +96,7 @@ export class PypiSource implements Source {
     const web = new ArchiveClient(this.#guard, progress);
     try {
       const staging = await Staging.open(work, published);
+      const required = new Map<string, readonly string[] | undefined>();
       const needsSha256 = progress.isAdding === true || this.#locked.length > 0;
       await forEachFailFast(this.#projects, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchProjectPage(web, name);
@@ -113,8 +116,11 @@ export class PypiSource implements Source {
         const files = isGone
           ? []
           : ((await fetchLocked(selected).catch(recordingFault(absences, progress))) ?? []);
+        if (this.#locked.length === 0 && files.length > 0)
+          required.set(name, await requiredProjects(staging, files));
         reportPackage({ kind: "pypi", name, page: upstream, files, absences }, progress);
       });
+      noteDependencies(required, this.#projects, progress);
       return await staging.finish();
     } finally {
       await web.close();
@@ -182,6 +188,19 @@ export class PypiSource implements Source {
       await web.close();
     }
   }
+}
+
+function noteDependencies(
+  required: ReadonlyMap<string, readonly string[] | undefined>,
+  projects: Projects,
+  { onNote }: ImportProgress,
+): void {
+  const lists = [...required.values()];
+  if (lists.includes(undefined))
+    onNote?.(
+      "only the named projects are imported, without their dependencies; to get all that a project needs, use --lock",
+    );
+  else noteOmittedDependencies(new Set(lists.flatMap((names) => names ?? [])), projects, onNote);
 }
 
 /** Bytes by which a page may exceed an HTML index: size, upload time and provenance of each file. */

@@ -1,0 +1,290 @@
+// Reads the output of reprepro, aptly, apt-ftparchive or createrepo_c from a local directory.
+
+import { existsSync } from "node:fs";
+import { readdir, readFile, readlink } from "node:fs/promises";
+import { basename, join, posix } from "node:path";
+import { CodedError, hasCode, messageOf } from "../../../core/base/index.ts";
+import { parsePath } from "../../../core/mirror/index.ts";
+import { compressionSuffixes, readIndex, unverifiedText } from "../../shared/import/index.ts";
+import {
+  type AptPlace,
+  aptFormat,
+  binaryEntry,
+  type Control,
+  furtherLists,
+  type IndexEntry,
+  inspectDsc,
+  inspectPackage,
+  type PackageFormat,
+  parseControl,
+  parseRelease,
+  relocateRpm,
+  relocateStanza,
+  rpmFormat,
+  type Suite,
+} from "../../shared/packages/index.ts";
+import { isAptName } from "../../shared/repository-layout/index.ts";
+import type { Warn } from "../changes/index.ts";
+import { resolveDirectory } from "../local/index.ts";
+import type { Candidate } from "./admission.ts";
+import { aptPlace, readCompanion, withContent } from "./local-packages.ts";
+import type { PackageContent } from "./repository-edit.ts";
+
+/** What another tool has written. */
+export interface AdoptedArchive {
+  readonly packages: readonly Candidate[];
+  /** Without their files. */
+  readonly suites: ReadonlyMap<string, Suite>;
+  /** The indices of apt, also the empty ones. */
+  readonly indices: ReadonlySet<string>;
+  /** Further names of suites. */
+  readonly aliases: ReadonlyMap<string, string>;
+  /** The lists of `repomd.xml` that are kept as they are; `undefined` without that file. */
+  readonly furtherLists: readonly string[] | undefined;
+  /** Files that are copied: those lists, public keys, and settings for clients. */
+  readonly files: ReadonlyMap<string, PackageContent>;
+  /** By the path of each signed index: its local files, as `gpg --verify` takes them. */
+  readonly signatures: ReadonlyMap<string, readonly string[]>;
+}
+
+const clientFile = /^(RPM-GPG-KEY.*|KEYS?|.+\.(asc|gpg|pgp|key|pub|list|sources|repo))$/;
+const listedIndex =
+  /^ \w+ +\d+ (.+?)\/((?:debian-installer\/)?binary-[\w-]+\/Packages|source\/Sources)(?:\.\w+)?$/gm;
+
+const refusal = (reason: string): CodedError =>
+  new CodedError("BAD_LOCAL_TREE", `cannot adopt this archive: ${reason}; nothing was changed`);
+
+/** Reads one archive. */
+class ArchiveReader {
+  readonly #root: string;
+  readonly #warn: Warn;
+  /** Bound: the files of the archive. Many suites list the same ones. */
+  readonly #contents = new Map<string, PackageContent & { readonly file: string }>();
+  /** Bound: the same. */
+  readonly packages = new Map<string, Candidate>();
+  /** Bound: the same. */
+  readonly suites = new Map<string, Suite>();
+  /** Bound: the same. */
+  readonly indices = new Set<string>();
+  /** Bound: the same. */
+  readonly aliases = new Map<string, string>();
+  /** Bound: the same. */
+  readonly files = new Map<string, PackageContent>();
+  /** Bound: the same. */
+  readonly signatures = new Map<string, readonly string[]>();
+
+  constructor(root: string, warn: Warn) {
+    this.#root = root;
+    this.#warn = warn;
+  }
+
+  #at = (path: string): string => join(this.#root, path);
+
+  async #content(path: string): Promise<PackageContent & { readonly file: string }> {
+    if (!parsePath(path).ok || !existsSync(this.#at(path)))
+      throw refusal(`an index lists ${JSON.stringify(path)}, which is not in the directory`);
+    const content = this.#contents.get(path) ?? (await withContent(this.#at(path), (one) => one));
+    this.#contents.set(path, content);
+    return content;
+  }
+
+  #add(format: PackageFormat, entry: IndexEntry, contents: Candidate["contents"]): void {
+    const { name, defaultPath } = format.describe(entry.path, entry.text);
+    const owner = format.packagePath.exec(entry.path)?.[1] ?? name;
+    if (
+      !format.adoptedPath?.test(entry.path) ||
+      owner !== name ||
+      posix.extname(defaultPath) !== posix.extname(entry.path)
+    )
+      throw refusal(
+        `the path ${JSON.stringify(entry.path)} is unusual; add that package to a new tree instead`,
+      );
+    this.packages.set(`${entry.index} ${entry.path}`, { ...entry, contents, isPlaced: true });
+  }
+
+  #noteSignature(path: string, ...candidates: readonly (readonly string[])[]): void {
+    const files = candidates.map((one) => one.map(this.#at)).find((one) => one.every(existsSync));
+    if (files !== undefined) this.signatures.set(path, files);
+  }
+
+  async readSuites(): Promise<void> {
+    for (const entry of await readdir(this.#at("dists"), { withFileTypes: true }).catch(() => [])) {
+      const path = `dists/${entry.name}`;
+      if (entry.isSymbolicLink())
+        this.aliases.set(entry.name, basename(await readlink(this.#at(path))));
+      else if (entry.isDirectory()) await this.#readSuite(entry.name);
+    }
+    for (const [alias, suite] of this.aliases)
+      if (!isAptName(alias) || !this.suites.has(suite))
+        throw refusal(`the link dists/${alias} leads to no suite beside it`);
+  }
+
+  async #readSuite(name: string): Promise<void> {
+    const [release = "", inline = "", detached = ""] = ["Release", "InRelease", "Release.gpg"].map(
+      (one) => `dists/${name}/${one}`,
+    );
+    const file = [release, inline].map(this.#at).find(existsSync);
+    if (file === undefined)
+      throw refusal(
+        `dists/${name} has no Release; a suite whose name has a slash is not supported`,
+      );
+    const text = unverifiedText(await readFile(file, "utf8"));
+    const suite = parseRelease(text);
+    const names = [name, ...suite.components, ...suite.architectures];
+    if (
+      !names.every(isAptName) ||
+      !["Suite", "Codename"].some((key) => suite.fields.get(key) === name)
+    )
+      throw refusal(
+        `${release} must have ${name} as its Suite or Codename, and names of letters, digits and . _ + -`,
+      );
+    this.suites.set(name, { ...suite, files: new Map(), version: 2 });
+    this.#noteSignature(release, [inline], [detached, release]);
+    if (/^Valid-Until:/im.test(text))
+      this.#warn(
+        `note: ${name} loses its Valid-Until; the writers can keep one current, with the option --days of their signing rule`,
+      );
+    if (/^ .*(Contents-|\/i18n\/|\/dep11\/)/m.test(text))
+      this.#warn(`note: ${name} loses its Contents files, translations and AppStream data`);
+    const tables = Array.from(
+      text.matchAll(listedIndex),
+      ([, component, table]) => `${component} ${table}`,
+    );
+    for (const [component = "", table = ""] of [...new Set(tables)].map((one) => one.split(" ")))
+      await this.#readTable(aptPlace({ suite: name, component }), table);
+  }
+
+  async #readTable(place: AptPlace, table: string): Promise<void> {
+    const path = `dists/${place.suite}/${place.component}/${table}`;
+    const variants = compressionSuffixes
+      .map((suffix) => this.#at(path + suffix))
+      .filter(existsSync);
+    if (variants.length === 0)
+      throw refusal(`its Release lists ${path}, which is not in the directory`);
+    this.indices.add(`${path}.gz`);
+    for (const stanza of (await readIndex(variants))
+      .split(/\n{2,}/)
+      .filter((one) => one.trim() !== ""))
+      try {
+        const control = parseControl(stanza);
+        await (table.endsWith("Sources")
+          ? this.#readSource(control, place)
+          : this.#readBinary(control, place));
+      } catch (error) {
+        if (!hasCode(error, "BAD_PACKAGE")) throw error;
+        throw refusal(
+          `the entry ${JSON.stringify(stanza.trim().split("\n", 1)[0])} of ${path} is invalid: ${messageOf(error)}`,
+        );
+      }
+  }
+
+  async #readBinary(control: Control, place: AptPlace): Promise<void> {
+    const path = posix.normalize(control.get("filename")?.value ?? "");
+    const content = await this.#content(path);
+    const { size, digest } = content.leaf;
+    if (
+      (control.get("sha256")?.value ?? digest) !== digest ||
+      control.get("size")?.value !== String(size)
+    )
+      throw refusal(`${JSON.stringify(path)} differs from its entry in the index`);
+    const { index, text } = binaryEntry(control, { name: path, size, digest }, place);
+    this.#add(aptFormat, { index, path, text: relocateStanza(text, path) }, [content]);
+  }
+
+  async #readSource(control: Control, place: AptPlace): Promise<void> {
+    const lists = ["files", "checksums-sha256"].map((key) => control.get(key)?.value).join("\n");
+    const path = posix.join(
+      control.get("directory")?.value ?? "",
+      / (\S+\.dsc)$/m.exec(lists)?.[1] ?? "",
+    );
+    const content = await this.#content(path);
+    const overrides = new Map(
+      [...control].filter(([key]) => key === "section" || key === "priority"),
+    );
+    const found = await inspectDsc(
+      { ...content.leaf, file: content.file, name: path },
+      place,
+      overrides,
+    );
+    const entry = { index: found.index, path, text: relocateStanza(found.text, path) };
+    const contents: Candidate["contents"][number][] = [content];
+    for (const one of aptFormat.describe(path, entry.text).files.slice(1))
+      contents.push(await readCompanion(this.#at(one.path), one.digest));
+    this.#add(aptFormat, entry, contents);
+  }
+
+  /** Returns the lists that are kept. */
+  async readRepodata(): Promise<readonly string[] | undefined> {
+    const path = "repodata/repomd.xml";
+    if (!existsSync(this.#at(path))) return undefined;
+    const repomd = await readFile(this.#at(path), "utf8");
+    this.#noteSignature(path, [`${path}.asc`, path]);
+    const [primary = ""] = locationsIn(repomd.slice(repomd.indexOf('<data type="primary">')));
+    const { file } = await this.#content(primary);
+    for (const entry of (await readIndex([file])).split("<package ").slice(1))
+      await this.#readRpm(entry);
+    const further = furtherLists(repomd);
+    for (const one of further.flatMap(locationsIn)) this.files.set(one, await this.#content(one));
+    return further;
+  }
+
+  async #readRpm(entry: string): Promise<void> {
+    const [path = ""] = locationsIn(entry).map(posix.normalize);
+    const content = await this.#content(path);
+    const listed = /<checksum type="sha256"[^>]*>(\w+)/.exec(entry)?.[1] ?? content.leaf.digest;
+    const found = await inspectPackage(
+      { ...content.leaf, file: content.file, name: path },
+      aptPlace({}),
+    );
+    if (found === undefined || listed !== content.leaf.digest)
+      throw refusal(`${JSON.stringify(path)} differs from its entry in the index`);
+    this.#add(rpmFormat, { index: found.index, path, text: relocateRpm(found.text, path) }, [
+      content,
+    ]);
+  }
+
+  async readClientFiles(): Promise<void> {
+    const used = new Set([
+      "dists",
+      "repodata",
+      "conf",
+      "db",
+      ...[...this.#contents.keys()].map((path) => path.split("/")[0]),
+      "pool",
+    ]);
+    const others: string[] = [];
+    for (const entry of await readdir(this.#root, { withFileTypes: true }))
+      if (clientFile.test(entry.name) && !entry.isDirectory())
+        this.files.set(entry.name, await this.#content(entry.name));
+      else if (!used.has(entry.name)) others.push(JSON.stringify(entry.name));
+    if (others.length > 0)
+      this.#warn(
+        `note: left out, since no index lists them: ${others.slice(0, 10).join(", ")}; to serve a file, use: smalti publish FILE TREE`,
+      );
+  }
+}
+
+const locationsIn = (xml: string): readonly string[] =>
+  Array.from(xml.matchAll(/<location [^>]*?href="([^"]+)"/g), ([, path = ""]) => path);
+
+/** Reads an archive, and hashes its packages. Throws BAD_LOCAL_TREE, BAD_PACKAGE. */
+export async function readArchive(directory: string, warn: Warn): Promise<AdoptedArchive> {
+  const reader = new ArchiveReader(await resolveDirectory(directory), warn);
+  await reader.readSuites();
+  const further = await reader.readRepodata();
+  if (reader.suites.size === 0 && further === undefined)
+    throw refusal(
+      `${JSON.stringify(directory)} has neither dists/SUITE/Release nor repodata/repomd.xml`,
+    );
+  await reader.readClientFiles();
+  const { suites, indices, aliases, files, signatures } = reader;
+  return {
+    suites,
+    indices,
+    aliases,
+    files,
+    signatures,
+    packages: [...reader.packages.values()],
+    furtherLists: further,
+  };
+}

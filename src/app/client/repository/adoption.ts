@@ -1,0 +1,97 @@
+import { CodedError } from "../../../core/base/index.ts";
+import {
+  aptFormat,
+  isOwnRelease,
+  isOwnRepomd,
+  parseRelease,
+  rpmFormat,
+  type Suite,
+  writeRepodata,
+  writeSuites,
+} from "../../shared/packages/index.ts";
+import { markerDirectory } from "../../shared/repository-layout/index.ts";
+import type { Compare, Remote } from "../changes/index.ts";
+import { Admission } from "./admission.ts";
+import type { AdoptedArchive } from "./adopted-archive.ts";
+import { editRepository } from "./edit-repository.ts";
+import { secretFingerprint, signersOf } from "./gnupg.ts";
+import type { RepositoryEdit } from "./repository-edit.ts";
+import { chooseGpgKey, refuseUnsigned } from "./set-settings.ts";
+
+/** Makes the repository in a directory of a tree continue an archive. `gpgKey`: `false` if the writers sign alone. */
+export function compareAdoption(
+  archive: AdoptedArchive,
+  directory: string,
+  gpgKey: string | false | undefined,
+): Compare {
+  return editRepository(directory, async (edit, remote) => {
+    await chooseSigner(archive, gpgKey, { edit, remote });
+    if (archive.suites.size > 0) await adoptSuites(archive, edit);
+    const { furtherLists, packages } = archive;
+    if (furtherLists !== undefined) {
+      if (!isOwnRepomd(String(await edit.read("repodata/repomd.xml"))))
+        await dropBelow("repodata", edit);
+      await edit.use(rpmFormat);
+      edit.writeWith(rpmFormat, (edits) => writeRepodata(edits, edit, furtherLists));
+    }
+    const admission = await Admission.open(edit, packages);
+    for (const one of packages) await admission.admit(one);
+    for (const [path, content] of archive.files) await edit.put(path, content);
+    return packages.length;
+  });
+}
+
+/** The users of a signed archive must keep getting a signature that they accept. */
+async function chooseSigner(
+  { signatures }: AdoptedArchive,
+  gpgKey: string | false | undefined,
+  { edit, remote }: { readonly edit: RepositoryEdit; readonly remote: Remote },
+): Promise<void> {
+  if (gpgKey === undefined && signatures.size > 0)
+    throw new CodedError(
+      "UNSIGNABLE",
+      "this archive is signed, and its users trust that key; name it with --gpg-key. If the writers sign with a key that the users have, pass --no-gpg-key",
+    );
+  if (gpgKey === undefined) return;
+  await chooseGpgKey(edit, gpgKey);
+  if (gpgKey === false) return refuseUnsigned([...signatures.keys()], edit, remote);
+  const fingerprint = await secretFingerprint(gpgKey);
+  for (const [path, files] of signatures)
+    if (!(await signersOf(files)).includes(fingerprint))
+      throw new CodedError(
+        "UNSIGNABLE",
+        `${path} has no valid signature of the key ${fingerprint}, so its users may not trust that key; pass the one that signed it`,
+      );
+}
+
+/** Deletes the indices of a published copy of the archive. */
+async function dropBelow(directory: string, edit: RepositoryEdit): Promise<void> {
+  for (const path of (await edit.files.leaves(directory)).keys()) await edit.drop(path);
+}
+
+async function adoptSuites(
+  { suites, indices, aliases }: AdoptedArchive,
+  edit: RepositoryEdit,
+): Promise<void> {
+  const replaced = new Map<string, Suite>();
+  for (const [name, suite] of suites) {
+    const text = (await edit.read(`dists/${name}/Release`))?.toString() ?? "";
+    const published = parseRelease(text);
+    if (!isOwnRelease(text)) await dropBelow(`dists/${name}`, edit);
+    const files = isOwnRelease(text) ? published.files : suite.files;
+    replaced.set(name, { ...suite, files, dateS: Math.max(suite.dateS, published.dateS) });
+  }
+  const [{ fields, architectures } = parseRelease("")] = suites.values();
+  // New suites get the fields of the first one.
+  if (!(await edit.entry(`${markerDirectory}/apt`)))
+    edit.configure({
+      origin: fields.get("Origin") ?? "",
+      label: fields.get("Label") ?? "",
+      ...(architectures.length > 0 && { architectures }),
+    });
+  await edit.use(aptFormat);
+  for (const index of indices) edit.touch(index);
+  for (const [alias, target] of aliases)
+    await edit.put(`dists/${alias}`, { leaf: { kind: "link", target } });
+  edit.writeWith(aptFormat, (edits) => writeSuites(edits, edit, replaced));
+}

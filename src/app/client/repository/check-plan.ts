@@ -1,0 +1,197 @@
+// Checks what `publish`, `cp`, `import` or `serve` would do to a repository, since they do not write its indices.
+
+import { posix } from "node:path";
+import { CodedError, hasCode, messageOf, shellQuote } from "../../../core/base/index.ts";
+import type { Leaf } from "../../../core/mirror/index.ts";
+import {
+  aptPlaceOf,
+  describeUpstream,
+  formatOfAdoptedPath,
+  formatOfPath,
+  furtherLists,
+  type PackageFormat,
+  type RepositoryDraft,
+  readSuites,
+  versionExistsError,
+} from "../../shared/packages/index.ts";
+import type { PlannedChange } from "../publish/index.ts";
+import { NoticeBoard } from "../verify/index.ts";
+import { findHolders, formatsIn, type Listing, readListings } from "./listings.ts";
+import { PlannedRepository } from "./planned-repository.ts";
+import { RepositoryFiles, type RepositoryPlace } from "./repository-files.ts";
+import { readSettings } from "./settings.ts";
+
+/** A fault of the planned state. */
+class Damage extends CodedError {
+  constructor(what: string) {
+    super("FOREIGN_INDEX", what);
+  }
+}
+
+/**
+ * Throws USAGE unless each index that some changes touch is one that smalti reads back, and lists only files that are
+ * served. Throws VERSION_EXISTS if a package gets other bytes. `changes` have their paths in the repository as keys.
+ */
+export async function checkPlan(
+  place: RepositoryPlace,
+  changes: ReadonlyMap<string, PlannedChange>,
+  mayEnd: boolean,
+): Promise<void> {
+  const planned = new PlannedRepository(new RepositoryFiles(place), changes);
+  const address = shellQuote(planned.before.address);
+  const [old, formats] = [await formatsIn(planned.before), await formatsIn(planned)];
+  if (!mayEnd && old.some((format) => !formats.includes(format)))
+    throw new CodedError(
+      "USAGE",
+      `${address} is a package repository, which this would delete; nothing was changed. With import, add --add; with serve, add --packages. To delete it, run: smalti rm ${address} --max-delete 100%`,
+    );
+  if (formats.length === 0) return;
+  try {
+    await readSettings(planned);
+    const listings = await changedPackages(planned);
+    for (const format of formats)
+      for (const index of await touchedIndices(planned, format, !old.includes(format)))
+        await checkListings(planned, await readListings(planned, { format, index }));
+    await checkListings(planned, listings);
+  } catch (error) {
+    if (!hasCode(error, "FOREIGN_INDEX")) throw error;
+    const what =
+      error instanceof Damage
+        ? error.message
+        : messageOf(error).replace(
+            / belongs to.*/s,
+            " would be an index that smalti did not write",
+          );
+    throw new CodedError(
+      "USAGE",
+      `this would damage the package repository ${address}: ${what}; nothing was changed. Use add, rm, rollback or import --add; to copy packages between suites, see: smalti repo promote --help`,
+    );
+  }
+}
+
+/** Returns the entries that name a changed file afterwards. */
+async function changedPackages(planned: PlannedRepository): Promise<readonly Listing[]> {
+  const paths = [...planned.changes.keys()].map((path) => path.replace(/\.metadata$/, ""));
+  const packages = new Set(paths.filter((path) => formatOfPath(path) ?? formatOfAdoptedPath(path)));
+  await planned.before.prefetch([...packages]);
+  const holders = await findHolders(planned, packages);
+  for (const path of holders.keys()) {
+    const [before, after] = [await planned.before.file(path), await planned.entry(path)];
+    if (before !== undefined && after?.kind === "file" && before.digest !== after.digest)
+      throw versionExistsError(path, "exists");
+  }
+  return [...new Set([...holders.values()].flat())];
+}
+
+async function touchedIndices(
+  planned: PlannedRepository,
+  format: PackageFormat,
+  isNew: boolean,
+): Promise<readonly string[]> {
+  const entryPoints = new Set<string>();
+  for (const path of planned.changes.keys()) {
+    const entryPoint = await format.entryPointOf(path, planned);
+    if (entryPoint !== undefined) entryPoints.add(entryPoint.replace(/index\.html$/, "index.json"));
+  }
+  if (format.name === "python" && planned.changes.get("simple/index.html")?.leaf)
+    throw new Damage("simple/index.html would make it an index of another tool");
+  if (entryPoints.size === 0 && !isNew) return [];
+  if (format.merge !== undefined)
+    return [...entryPoints].filter((path) => format.indexPath.test(path));
+  // This reads the list of superseded files.
+  await format.write(new Map(), readOnly(planned));
+  const indices = await format.allIndices(planned);
+  await (format.name === "apt" ? checkSuites(planned, entryPoints) : checkRepodata(planned));
+  return indices.filter(
+    (index) =>
+      isNew || format.name === "rpm" || entryPoints.has(`dists/${aptPlaceOf(index).suite}/Release`),
+  );
+}
+
+const readOnly = (view: PlannedRepository): RepositoryDraft => ({
+  timeS: 0,
+  settings: {},
+  entry: (path: string) => view.entry(path),
+  list: (path: string) => view.list(path),
+  read: (path: string) => view.read(path),
+  write: async () => undefined,
+  isDeleted: () => false,
+});
+
+async function requireFile(planned: PlannedRepository, path: string, index: string): Promise<void> {
+  if ((await planned.entry(path))?.kind !== "file")
+    throw new Damage(`${index} would list ${JSON.stringify(path)}, which is not there`);
+}
+
+async function checkSuites(
+  planned: PlannedRepository,
+  touched: ReadonlySet<string>,
+): Promise<void> {
+  for (const [name, { fields, files }] of await readSuites(planned)) {
+    const release = `dists/${name}/Release`;
+    if (!touched.has(release)) continue;
+    if (fields.get("Suite") !== name && fields.get("Codename") !== name)
+      throw new Damage(`${release} would name another suite`);
+    for (const [path, sum] of [...files].filter(([one]) => one.endsWith(".gz")))
+      await requireFile(
+        planned,
+        `dists/${name}/${posix.dirname(path)}/by-hash/SHA256/${sum.slice(0, 64)}`,
+        release,
+      );
+  }
+}
+
+async function checkRepodata(planned: PlannedRepository): Promise<void> {
+  const lists = furtherLists(String(await planned.read("repodata/repomd.xml"))).join("");
+  for (const [, path = ""] of lists.matchAll(/href="([^"]+)"/g))
+    await requireFile(planned, path, "repomd.xml");
+}
+
+async function checkListings(
+  planned: PlannedRepository,
+  listings: readonly Listing[],
+): Promise<void> {
+  if (listings.length === 0) return;
+  const { client, head, tree } = planned.before.place;
+  const takedowns = await (await NoticeBoard.open(client, head)).lookupBelow(tree);
+  await planned.prefetch(listings.flatMap(({ facts }) => facts.files.map(({ path }) => path)));
+  const isServed = async (path: string, leaf: Leaf): Promise<boolean> => {
+    await takedowns?.load([leaf]);
+    return takedowns?.find(planned.before.inTree(path), leaf) === undefined;
+  };
+  for (const listing of listings) await checkListing(planned, listing, isServed);
+}
+
+async function checkListing(
+  planned: PlannedRepository,
+  listing: Listing,
+  isServed: (path: string, leaf: Leaf) => Promise<boolean>,
+): Promise<void> {
+  const { format, index, text, facts } = listing;
+  if (format.name === "python" && text.includes(',"metadata":'))
+    await requireFile(planned, `${listing.path}.metadata`, index);
+  for (const { path, digest } of facts.files) {
+    const leaf = await planned.entry(path);
+    const isRight =
+      leaf?.kind === "file" &&
+      (await isServed(path, leaf)) &&
+      (digest === undefined ? await hasNpmHash(planned, listing) : digest === leaf.digest);
+    if (!isRight)
+      throw new Damage(
+        `${index} would list ${JSON.stringify(path)}, which is not served with that hash`,
+      );
+  }
+}
+
+/** npm states no SHA-256. Only a new entry for an old file is worth a download. */
+async function hasNpmHash(
+  planned: PlannedRepository,
+  { format, index, path, text, facts }: Listing,
+): Promise<boolean> {
+  const leaf = await planned.before.file(path);
+  if (format.name !== "npm" || planned.changes.has(path) || leaf === undefined) return true;
+  const { integrity, shasum } = JSON.parse(text).manifest.dist;
+  if (String(await planned.before.read(index)).includes(integrity ?? shasum)) return true;
+  const { describes } = describeUpstream({ kind: "npm", name: facts.name, packument: undefined });
+  return describes(text, leaf.digest, () => planned.read(path));
+}

@@ -1,0 +1,78 @@
+// Runs the local GnuPG. Every function throws UNSIGNABLE if that fails.
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { buffer } from "node:stream/consumers";
+import { CodedError, messageOf } from "../../../core/base/index.ts";
+
+interface Outcome {
+  readonly isOk: boolean;
+  readonly output: Buffer;
+  readonly errors: string;
+}
+
+async function gpg(
+  args: readonly string[],
+  input: Uint8Array = new Uint8Array(0),
+): Promise<Outcome> {
+  const child = spawn("gpg", ["--batch", ...args]);
+  // Its exit code tells why it has not read the input.
+  child.stdin.on("error", () => undefined).end(input);
+  try {
+    const [[code], output, errors] = await Promise.all([
+      once(child, "close"),
+      buffer(child.stdout),
+      buffer(child.stderr),
+    ]);
+    return { isOk: code === 0, output, errors: errors.toString().trim().slice(-500) };
+  } catch (cause) {
+    throw new CodedError("UNSIGNABLE", `cannot run gpg: ${messageOf(cause)}; install GnuPG`, {
+      cause,
+    });
+  }
+}
+
+/** Returns the fingerprint of the only secret key that a name selects. */
+export async function secretFingerprint(key: string): Promise<string> {
+  const { output } = await gpg(["--with-colons", "--list-secret-keys", "--", key]);
+  const found = [...output.toString().matchAll(/^sec:.*\nfpr:+(\w+):/gm)];
+  if (found.length === 1) return found[0]?.[1] ?? "";
+  throw new CodedError(
+    "UNSIGNABLE",
+    `GnuPG has ${found.length === 0 ? "no secret key" : "several secret keys for"} ${JSON.stringify(key)}; pass a fingerprint that gpg --list-secret-keys shows`,
+  );
+}
+
+/** Returns a public key in ASCII armour. */
+export async function exportKey(fingerprint: string): Promise<Buffer> {
+  return (await gpg(["--armor", "--export-options", "export-minimal", "--export", fingerprint]))
+    .output;
+}
+
+/** Returns a text with its signature, or the signature alone, in ASCII armour. */
+export async function signText(
+  text: Uint8Array,
+  key: string,
+  how: "--clearsign" | "--detach-sign",
+): Promise<Buffer> {
+  const args = ["--local-user", key, "--digest-algo", "SHA512", "--armor", how];
+  const { isOk, output, errors } = await gpg(args, text);
+  if (isOk) return output;
+  throw new CodedError("UNSIGNABLE", `gpg cannot sign with ${key}: ${errors}`);
+}
+
+/** Returns the fingerprints of the known keys that have signed a file. `files` are the arguments of `gpg --verify`. */
+export async function signersOf(files: readonly string[]): Promise<readonly string[]> {
+  const { output } = await gpg([
+    "--no-auto-key-retrieve",
+    "--status-fd",
+    "1",
+    "--verify",
+    "--",
+    ...files,
+  ]);
+  return Array.from(
+    output.toString().matchAll(/^\[GNUPG:\] VALIDSIG .* (\w+)$/gm),
+    ([, key = ""]) => key,
+  );
+}

@@ -1,0 +1,101 @@
+import { CodedError } from "../../../core/base/index.ts";
+import {
+  aptFormat,
+  continuedSuite,
+  furtherLists,
+  readSuites,
+  releaseText,
+  rpmFormat,
+  type Suite,
+  withSettings,
+  writeRepodata,
+  writeSuites,
+} from "../../shared/packages/index.ts";
+import {
+  gpgKeyPath,
+  markerDirectory,
+  type RepositorySettings,
+} from "../../shared/repository-layout/index.ts";
+import type { Compare, Remote, Warn } from "../changes/index.ts";
+import { editRepository } from "./edit-repository.ts";
+import { exportKey, secretFingerprint } from "./gnupg.ts";
+import { findUnsigned, signingAdvice } from "./index-signing.ts";
+import type { RepositoryEdit } from "./repository-edit.ts";
+import { encodeSettings, readSettings } from "./settings.ts";
+
+/** The settings to change. `gpgKey` names a secret key of the local GnuPG, and `false` ends its use. */
+export interface SettingsChange extends Omit<RepositorySettings, "gpgKey"> {
+  readonly gpgKey?: string | false | undefined;
+}
+
+/** Has a repository signed with a GnuPG key from now on, or no longer. Returns whether that is a change. */
+export async function chooseGpgKey(edit: RepositoryEdit, key: string | false): Promise<boolean> {
+  const gpgKey = key === false ? undefined : await secretFingerprint(key);
+  edit.configure({ gpgKey });
+  await edit.write(gpgKeyPath, gpgKey === undefined ? undefined : await exportKey(gpgKey));
+  return (await readSettings(edit)).gpgKey !== gpgKey;
+}
+
+/** Changes the settings of a repository, and the fields of all its suites. Throws USAGE, UNSIGNABLE. */
+export async function applySettings(
+  edit: RepositoryEdit,
+  change: SettingsChange,
+  warn: Warn,
+): Promise<void> {
+  const { gpgKey, origin, label, description, architectures } = change;
+  const given = Object.entries({ origin, label, description, architectures });
+  const fields: RepositorySettings = Object.fromEntries(
+    given.filter(([, value]) => value !== undefined),
+  );
+  encodeSettings(fields);
+  edit.configure(fields);
+  const isSignedAnew = gpgKey !== undefined && (await chooseGpgKey(edit, gpgKey));
+  const replaced = new Map<string, Suite>();
+  for (const [name, stored] of (await edit.entry(`${markerDirectory}/apt`))
+    ? await readSuites(edit)
+    : []) {
+    const old = continuedSuite(name, stored);
+    const suite = withSettings(old, fields);
+    if (isSignedAnew || releaseText(suite) !== releaseText(old))
+      replaced.set(name, { ...suite, version: 2 });
+    if (["Origin", "Label"].some((key) => suite.fields.get(key) !== old.fields.get(key)))
+      warn(
+        `warning: the Origin or Label of ${name} changes; its users' apt stops until they run: apt-get update --allow-releaseinfo-change`,
+      );
+  }
+  if (replaced.size > 0) edit.writeWith(aptFormat, (edits) => writeSuites(edits, edit, replaced));
+  const repomd =
+    isSignedAnew &&
+    (await edit.entry(`${markerDirectory}/rpm`)) &&
+    (await edit.read("repodata/repomd.xml"));
+  if (repomd)
+    edit.writeWith(rpmFormat, (edits) =>
+      writeRepodata(edits, edit, furtherLists(repomd.toString())),
+    );
+}
+
+/** Throws UNSIGNABLE if the indices at some paths would lose their only signature. */
+export async function refuseUnsigned(
+  paths: readonly string[],
+  edit: RepositoryEdit,
+  remote: Remote,
+): Promise<void> {
+  const [unsigned] = await findUnsigned(paths, { files: edit.files, settings: {} }, remote);
+  if (unsigned !== undefined)
+    throw new CodedError(
+      "UNSIGNABLE",
+      `without the GnuPG key, nothing would sign ${unsigned}; nothing was changed. First ${signingAdvice(edit.files)}`,
+    );
+}
+
+/** Changes the settings of the repository in a directory of a tree. */
+export function compareSettings(directory: string, change: SettingsChange): Compare {
+  return editRepository(directory, async (edit, remote) => {
+    if (change.gpgKey === false && (await readSettings(edit)).gpgKey !== undefined) {
+      const releases = [...(await readSuites(edit)).keys()].map((name) => `dists/${name}/Release`);
+      await refuseUnsigned([...releases, ...(await rpmFormat.allIndices(edit))], edit, remote);
+    }
+    await applySettings(edit, change, remote.warn);
+    return undefined;
+  });
+}

@@ -1,0 +1,97 @@
+import { createWriteStream } from "node:fs";
+import { mkdtemp } from "node:fs/promises";
+import { basename, join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { CodedError, defined, hasCode } from "../../../core/base/index.ts";
+import type { Packument } from "../../shared/import/index.ts";
+import {
+  amendNpm,
+  formatOfIndex,
+  type NpmAmendment,
+  npmFormat,
+  Permanence,
+  packumentText,
+} from "../../shared/packages/index.ts";
+import type { FormatName } from "../../shared/repository-layout/index.ts";
+import {
+  type Additions,
+  aptPlace,
+  type LocalPackage,
+  type RepositoryFiles,
+  readPackage,
+} from "../repository/index.ts";
+
+/** What a command has uploaded so far, on top of a repository. The update checks all of it again. */
+export class Uploads {
+  readonly skipsExisting: boolean;
+  readonly #repository: RepositoryFiles;
+  readonly #directory: string;
+  /** Bound: the uploads of one command. */
+  readonly #packages: LocalPackage[] = [];
+  /** By the name of an npm package. Bound: the same. */
+  readonly #amendments = new Map<string, readonly NpmAmendment[]>();
+
+  constructor(
+    repository: RepositoryFiles,
+    options: { readonly directory: string; readonly skipExisting?: boolean | undefined },
+  ) {
+    this.skipsExisting = options.skipExisting === true;
+    this.#repository = repository;
+    this.#directory = options.directory;
+  }
+
+  get additions(): Additions {
+    return { packages: this.#packages, amendments: this.#amendments };
+  }
+
+  /** Stores a file under its own name, and returns its path. */
+  async save(name: string, content: Iterable<Buffer> | AsyncIterable<Buffer>): Promise<string> {
+    const file = join(await mkdtemp(join(this.#directory, "upload-")), basename(name));
+    await pipeline(content, createWriteStream(file, { flags: "wx" }));
+    return file;
+  }
+
+  /** Throws BAD_PACKAGE. */
+  async inspect(file: string, format: FormatName): Promise<LocalPackage> {
+    const found = await readPackage(file, aptPlace({}));
+    if (found !== undefined && formatOfIndex(found.index).name === format) return found;
+    throw new CodedError(
+      "BAD_PACKAGE",
+      `${JSON.stringify(basename(file))} is no ${format} package`,
+    );
+  }
+
+  /** Returns whether its version is new. Throws VERSION_EXISTS, so that the uploading tool stops at once. */
+  async accept(found: LocalPackage): Promise<boolean> {
+    const { digest } = defined(found.contents[0], "a package has a file").leaf;
+    await new Permanence(this.#repository).refuseOtherBytes(found.path, digest).catch((error) => {
+      if (!this.skipsExisting || !hasCode(error, "VERSION_EXISTS")) throw error;
+    });
+    const isNew = (await this.#repository.entry(found.path)) === undefined;
+    this.#packages.push(found);
+    return isNew;
+  }
+
+  /** Throws NOT_FOUND, BAD_PACKAGE. */
+  async amend(name: string, amendments: readonly NpmAmendment[]): Promise<void> {
+    amendNpm(await this.#entries(name), amendments);
+    this.#amendments.set(name, [...(this.#amendments.get(name) ?? []), ...amendments]);
+  }
+
+  /** Throws NOT_FOUND. */
+  async packument(name: string): Promise<Packument> {
+    return JSON.parse(packumentText(name, [...(await this.#entries(name)).values()]));
+  }
+
+  async #entries(name: string): Promise<ReadonlyMap<string, string>> {
+    const index = `${name}/index.json`;
+    const listed = new Map(await npmFormat.read(index, this.#repository));
+    const own = this.#packages.filter((one) => one.index === index);
+    const added = new Map(own.map(({ path, text }) => [path, text]));
+    for (const [path, text] of npmFormat.merge?.(listed, added, Date.now()) ?? [])
+      if (text !== undefined) listed.set(path, text);
+    if (listed.size === 0)
+      throw new CodedError("NOT_FOUND", `the repository has no package ${name}`);
+    return amendNpm(listed, this.#amendments.get(name) ?? []);
+  }
+}

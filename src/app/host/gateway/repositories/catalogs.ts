@@ -1,0 +1,177 @@
+import { LRUCache } from "lru-cache";
+import type { Steps } from "../../../../core/base/index.ts";
+import { runInSlices } from "../../../shared/async/index.ts";
+import type { Catalog } from "../../../shared/packages/index.ts";
+import type { FormatName } from "../../../shared/repository-layout/index.ts";
+import type { File } from "../files/file-headers.ts";
+import type { ServedRepository } from "./served-repository.ts";
+
+/** An index of a repository. */
+export interface IndexFile {
+  readonly format: FormatName;
+  readonly index: string;
+  readonly file: File;
+}
+
+/** An index, and its packages. */
+export interface ReadIndex extends IndexFile {
+  readonly catalog: Catalog;
+}
+
+/** The names in a repository, and the indices that list many. */
+export interface Overview {
+  /** Sorted. */
+  readonly names: readonly string[];
+  readonly tables: readonly ReadIndex[];
+  /** Whether some index is too large, or invalid. */
+  readonly isPartial: boolean;
+}
+
+const pageMax = { tables: 512, indexBytes: 2 ** 26, names: 250_000, cachedCharacters: 2 ** 27 };
+const unreadable: Catalog = { packages: new Map(), isImported: false, characters: 0 };
+
+/** The index of one name, for npm and for pip. */
+export function indicesOfName(repository: ServedRepository, name: string): readonly IndexFile[] {
+  const all = [
+    ["npm", `${name}/index.json`],
+    ["python", `simple/${name}/index.json`],
+  ] as const;
+  return all.flatMap(([format, index]) => {
+    const file = repository.uses(format) && repository.file(index);
+    return file ? { format, index, file } : [];
+  });
+}
+
+function aptTables(repository: ServedRepository): readonly IndexFile[] {
+  const below = (paths: readonly string[]): readonly string[] =>
+    paths
+      .slice(0, pageMax.tables)
+      .flatMap((path) =>
+        repository
+          .list(path)
+          .flatMap(({ name, entry }) => (entry.kind === "directory" ? `${path}/${name}` : [])),
+      );
+  const directories = below(below(below(["dists"])));
+  const installer = below(directories.filter((path) => path.endsWith("/debian-installer")));
+  return [...directories, ...installer].slice(0, pageMax.tables).flatMap((directory) => {
+    const index = `${directory}/${directory.endsWith("/source") ? "Sources" : "Packages"}.gz`;
+    const file = repository.file(index);
+    return file ? { format: "apt" as const, index, file } : [];
+  });
+}
+
+async function rpmTables(repository: ServedRepository): Promise<readonly IndexFile[]> {
+  const index = "repodata/repomd.xml";
+  const [path] =
+    /repodata\/\w{64}-primary\.xml\.gz/.exec(await repository.text(index, 65_536)) ?? [];
+  const file = path && repository.file(path);
+  return file ? [{ format: "rpm", index, file }] : [];
+}
+
+/** Collects the directories whose shape is that of an index of npm or pip: two entries. */
+function* collectNames(
+  repository: ServedRepository,
+  path: string,
+  names: Set<string>,
+): Steps<void> {
+  const directory = repository.entry(path);
+  if (directory?.kind !== "directory" || names.size + directory.count > pageMax.names) return;
+  const prefix = path.startsWith("@") ? `${path}/` : "";
+  const scopes: string[] = [];
+  yield* repository.host.archive.directories.visiting(directory.root, ({ name, entry }) => {
+    if (path === "" && name.startsWith("@")) scopes.push(name);
+    else if (
+      entry.kind === "directory" &&
+      entry.count === 2 &&
+      (path !== "" || isNpmName(repository, name))
+    )
+      names.add(prefix + name);
+  });
+  for (const scope of scopes) yield* collectNames(repository, scope, names);
+}
+
+const isNpmName = (repository: ServedRepository, name: string): boolean =>
+  !/^(\.|(dists|pool|repodata|packages|simple|files)$)/.test(name) ||
+  repository.entry(`${name}/-`) !== undefined;
+
+function* namesIn(
+  repository: ServedRepository,
+  tables: readonly ReadIndex[],
+): Steps<readonly string[]> {
+  const names = new Set<string>();
+  for (const catalog of new Set(tables.map((one) => one.catalog))) {
+    for (const name of catalog.packages.keys()) if (names.size < pageMax.names) names.add(name);
+    yield catalog.packages.size / 100;
+  }
+  if (repository.uses("npm")) yield* collectNames(repository, "", names);
+  if (repository.uses("python")) yield* collectNames(repository, "simple", names);
+  return [...names].sort();
+}
+
+/** Reads and caches what the pages of repositories show. Call one method at a time. */
+export class Catalogs {
+  /** By tree, kind of index and digest, so that no tree can make the index of another fail. */
+  readonly #catalogs = new LRUCache<string, Catalog>({
+    maxSize: pageMax.cachedCharacters,
+    sizeCalculation: ({ characters }) => characters + 1024,
+  });
+  /** By the root of a repository, and its readable indices. */
+  readonly #names = new LRUCache<string, readonly string[]>({
+    maxSize: 2 * pageMax.names,
+    sizeCalculation: (names) => names.length + 1000,
+  });
+
+  async overview(repository: ServedRepository): Promise<Overview> {
+    const files = [
+      ...(repository.uses("apt") ? aptTables(repository) : []),
+      ...(repository.uses("rpm") ? await rpmTables(repository) : []),
+    ];
+    const tables = await this.read(repository, files);
+    const directory = repository.entry("");
+    const key = `${directory?.kind === "directory" && directory.root} ${tables.map(({ index }) => index)}`;
+    const names = this.#names.get(key) ?? (await runInSlices(namesIn(repository, tables)));
+    this.#names.set(key, names);
+    return { names, tables, isPartial: tables.length < files.length };
+  }
+
+  /** Leaves out what it cannot read. */
+  async read(
+    repository: ServedRepository,
+    files: readonly IndexFile[],
+  ): Promise<readonly ReadIndex[]> {
+    const keyOf = ({ format, index, file }: IndexFile): string =>
+      `${repository.place.tree} ${format === "apt" ? "" : index} ${file.digest}`;
+    const found = new Map<string, Catalog | undefined>();
+    const missing: IndexFile[] = [];
+    let bytes = 0;
+    for (const one of files.filter(
+      (file, i) => files.findIndex((other) => keyOf(other) === keyOf(file)) === i,
+    )) {
+      if (bytes + one.file.size > pageMax.indexBytes) continue;
+      bytes += one.file.size;
+      found.set(keyOf(one), this.#catalogs.get(keyOf(one)));
+      if (found.get(keyOf(one)) === undefined) missing.push(one);
+    }
+    for (const [one, catalog] of await parse(repository, missing)) {
+      found.set(keyOf(one), catalog);
+      this.#catalogs.set(keyOf(one), catalog);
+    }
+    return files.flatMap((one) => {
+      const catalog = found.get(keyOf(one)) ?? unreadable;
+      return catalog === unreadable ? [] : { ...one, catalog };
+    });
+  }
+}
+
+async function parse(
+  repository: ServedRepository,
+  files: readonly IndexFile[],
+): Promise<readonly (readonly [IndexFile, Catalog])[]> {
+  if (files.length === 0) return [];
+  const sources: { index: string; bytes: Buffer }[] = [];
+  for (const { index, file } of files) sources.push({ index, bytes: await repository.read(file) });
+  // Imported lazily: most hosts never need the formats of packages.
+  const { catalogInThread } = await import("../../../shared/packages/index.ts");
+  const catalogs = await catalogInThread(sources);
+  return files.map((one, i) => [one, catalogs[i] ?? unreadable]);
+}

@@ -1,0 +1,60 @@
+// `REPOSITORY/.or/SCHEME/HOST/PATH/.get/NAME` leads npm and pip to the repository for its own names, and to another
+// registry for all others. A client so gets public dependencies, but never a stranger's package under an own name.
+
+import { removedPath } from "../../../shared/repository-layout/index.ts";
+import type { PathContext } from "../files/request-context.ts";
+import type { TreeHost } from "../files/tree-host.ts";
+import { parseTreeLocation } from "../files/tree-location.ts";
+import { referenceTo } from "../references.ts";
+import { ServedRepository } from "./served-repository.ts";
+
+/** The other registry may be such an address itself. */
+const route =
+  /^(.{1,512}?)(\/simple)?\/\.or(?:\/(https?)\/([\w.:[\]-]{1,300}(?:\/[!-~]{0,512})?))?\/\.get\/(.+)$/;
+/** A browser must not follow a link through a mirror to any site. */
+const installer = /^(npm|pnpm|yarn|pip|uv|bun)\//i;
+const publicIndex = "https://pypi.org/simple";
+
+/** Returns the paths that show that a repository has, or once had, a name. A scope belongs to it as a whole. */
+function tracesOf(request: string, isPython: boolean): readonly string[] {
+  const [first = ""] = request.split("/");
+  const name = isPython ? first.toLowerCase().replace(/[-_.]+/g, "-") : first;
+  const paths = isPython
+    ? [`files/${name}`, `simple/${name}`]
+    : [name.startsWith("@") ? name : `${name}/-`];
+  return [...paths, ...paths.map(removedPath)];
+}
+
+/** A view of an earlier time does not know all names, and its waiting period would mean nothing. */
+async function newestRepository(
+  host: TreeHost,
+  rawPath: string,
+): Promise<ServedRepository | undefined> {
+  const location = await parseTreeLocation(host, decodeURIComponent(rawPath));
+  return "code" in location || location.isPinned || location.delayed
+    ? undefined
+    : ServedRepository.at(host, location);
+}
+
+/** Responds if the path is such an address. */
+export async function tryRedirectToRegistry({
+  host,
+  request,
+  reply,
+  rawPath,
+}: PathContext): Promise<boolean> {
+  if (!rawPath.includes("/.or/") || !installer.test(request.headers["user-agent"] ?? ""))
+    return false;
+  const [, root = "", simple = "", scheme, registry, rest = ""] = route.exec(rawPath) ?? [];
+  const other = scheme === undefined ? simple && publicIndex : `${scheme}://${registry}`;
+  const repository = root === "" ? undefined : await newestRepository(host, root);
+  if (!repository?.uses(simple ? "python" : "npm")) return false;
+  const isOwn = tracesOf(decodeURIComponent(rest), simple !== "").some((path) =>
+    repository.entry(path),
+  );
+  const own = referenceTo(`${root}${simple}/${rest}`, { from: rawPath, host });
+  reply
+    .header("cache-control", "no-store")
+    .redirect(isOwn || other === "" ? own : `${other}/${rest}`, 307);
+  return true;
+}

@@ -1,0 +1,170 @@
+import type { FastifyReply, FastifyRequest } from "fastify";
+import {
+  type ClientUsage,
+  describeUsage,
+  type UsagePlace,
+} from "../../../shared/repository-layout/index.ts";
+import { cacheControlFor, urlPath } from "../files/file-headers.ts";
+import type { PathContext } from "../files/request-context.ts";
+import type { TreeLocation } from "../files/tree-location.ts";
+import { runFairly } from "../limits/fair-share.ts";
+import { type InstallSection, packagePage, packagesPage } from "../pages/package-pages.ts";
+import { pagePolicy } from "../pages/page.ts";
+import { refusePath } from "../pages/refusal-page.ts";
+import { baseUrlFor } from "../references.ts";
+import { type NamedRows, readRows, searchNames } from "./package-rows.ts";
+import { ServedRepository } from "./served-repository.ts";
+import { fingerprintFor } from "./signing-key.ts";
+
+const namesPerPage = 50;
+
+/** Whether a request prefers HTML. pip and npm do not, and curl and wget state no preference. */
+export function isFromBrowser({ headers: { accept = "" } }: FastifyRequest): boolean {
+  return accept.startsWith("text/html") && !accept.includes("json");
+}
+
+/** Returns the commands that install from a repository at the requested path. */
+export async function usageOf(
+  { host, request, path }: PathContext,
+  location: TreeLocation,
+  options: Pick<UsagePlace, "isSelfContained" | "suite"> = {},
+): Promise<readonly ClientUsage[]> {
+  const [base, repository] = [baseUrlFor(host, request), ServedRepository.at(host, location)];
+  if (base === undefined || repository === undefined) return [];
+  return describeUsage({
+    url: base + urlPath(path.split("/").filter(Boolean)),
+    tree: location.tree,
+    list: async (below) => repository.list(below).map(({ name }) => name),
+    suite: options.suite,
+    isSelfContained:
+      options.isSelfContained === true ||
+      location.isPinned ||
+      location.delayed !== undefined ||
+      host.fetchNode !== undefined,
+  });
+}
+
+/** Sends a browser from the directory of an npm package to its page. Returns whether the location is one. */
+export function tryRedirectToPackage(
+  { host, request, reply, rawPath }: PathContext,
+  location: TreeLocation,
+): boolean {
+  if (!isFromBrowser(request) || host.fetchNode !== undefined) return false;
+  const { names } = location;
+  const depth = names.at(-2)?.startsWith("@") ? 2 : 1;
+  const name = names.slice(-depth).join("/");
+  const repository = ServedRepository.at(host, { ...location, names: names.slice(0, -depth) });
+  if (
+    name === "" ||
+    location.via.length > 1 ||
+    !repository?.uses("npm") ||
+    !repository.entry(`${name}/-`)
+  )
+    return false;
+  const levels = depth - Number(/%2f/i.test(rawPath)) - Number(!location.hasSlash);
+  const target = `${"../".repeat(Math.max(0, levels)) || "./"}?package=${encodeURIComponent(name)}`;
+  reply.header("cache-control", "no-cache").redirect(target, 302);
+  return true;
+}
+
+function queryOf(request: FastifyRequest, key: string): string | undefined {
+  const value = (request.query as Readonly<Record<string, unknown>>)[key];
+  return typeof value === "string" ? value.trim().slice(0, 256) : undefined;
+}
+
+/** Shows a browser the packages, if the location is a repository. A proxy would have to download its indices first. */
+export async function tryServePackages(
+  context: PathContext,
+  location: TreeLocation,
+): Promise<boolean> {
+  const { host, request, reply } = context;
+  const repository = host.fetchNode === undefined && ServedRepository.at(host, location);
+  if (!repository) return false;
+  reply.header("vary", [reply.getHeader("vary"), "accept"].filter(Boolean).join(", "));
+  if (!isFromBrowser(request) || queryOf(request, "files") !== undefined) return false;
+  const name = queryOf(request, "package");
+  const page = await runFairly(request, context.packagePages, () =>
+    name === undefined
+      ? listPage(context, location, repository)
+      : namePage(context, location, { repository, name }),
+  );
+  if (page === undefined)
+    refusePath(context, { status: 404, code: "NOT_FOUND", message: `there is no package ${name}` });
+  else send(reply, location, page);
+  return true;
+}
+
+function send(reply: FastifyReply, location: TreeLocation, page: string): void {
+  reply
+    .headers({ "cache-control": cacheControlFor(location), "content-security-policy": pagePolicy })
+    .type("text/html; charset=utf-8")
+    .send(page);
+}
+
+const frameOf = ({ host, path }: PathContext): { names: readonly string[]; moniker: string } => ({
+  names: path.split("/").filter(Boolean),
+  moniker: host.status().moniker,
+});
+
+function withFingerprints(
+  repository: ServedRepository,
+  usage: readonly ClientUsage[],
+): Promise<readonly InstallSection[]> {
+  return Promise.all(
+    usage.map(async (one) => ({
+      ...one,
+      fingerprint: one.signedIndex && (await fingerprintFor(repository, one.signedIndex)),
+    })),
+  );
+}
+
+/** The users of a mirror expect all packages from it. */
+const isMirror = (packages: readonly NamedRows[]): boolean =>
+  packages.some(({ rows }) => rows.some(({ format }) => format === "npm" || format === "python")) &&
+  packages.every(({ isImported }) => isImported);
+
+async function listPage(
+  context: PathContext,
+  location: TreeLocation,
+  repository: ServedRepository,
+): Promise<string> {
+  const { request, catalogs } = context;
+  const overview = await catalogs.overview(repository);
+  const find = queryOf(request, "find") ?? "";
+  const matches = searchNames(overview.names, find);
+  const pages = Math.max(1, Math.ceil(matches.length / namesPerPage));
+  const page = Math.min(pages, Math.max(1, Math.trunc(Number(queryOf(request, "page"))) || 1));
+  const names = matches.slice((page - 1) * namesPerPage, page * namesPerPage);
+  const packages = await readRows(names, { repository, catalogs, overview }, true);
+  const usage = await usageOf(context, location, { isSelfContained: isMirror(packages) });
+  return packagesPage({
+    ...frameOf(context),
+    install: await withFingerprints(repository, usage),
+    packages,
+    find,
+    counts: { total: overview.names.length, matches: matches.length, page, pages },
+    isPartial: overview.isPartial,
+  });
+}
+
+async function namePage(
+  context: PathContext,
+  location: TreeLocation,
+  { repository, name }: { readonly repository: ServedRepository; readonly name: string },
+): Promise<string | undefined> {
+  const { catalogs } = context;
+  const overview = await catalogs.overview(repository);
+  if (!overview.names.includes(name)) return undefined;
+  const packages = await readRows([name], { repository, catalogs, overview }, false);
+  const rows = packages[0]?.rows ?? [];
+  const suites = rows.flatMap((row) => row.suites);
+  const suite = suites.includes("stable") ? "stable" : suites[0];
+  const usage = await usageOf(context, location, { isSelfContained: isMirror(packages), suite });
+  const own = usage.filter((one) => rows.some(({ format }) => format === one.format));
+  return packagePage({
+    ...frameOf(context),
+    install: await withFingerprints(repository, own),
+    name,
+    rows,
+  });
+}

@@ -1,0 +1,102 @@
+// What the page of a repository shows of one index.
+
+import { tryReadPage } from "../import/index.ts";
+import { AptTable } from "./apt-table.ts";
+import { BlockGzip } from "./block-gzip.ts";
+import { formatOfIndex } from "./formats.ts";
+import { npmEntries } from "./npm-index.ts";
+import { demand, type ListedEntry, type PackageFormat } from "./package-format.ts";
+import { pythonEntries } from "./python-index.ts";
+
+/** An index and its content; for `repomd.xml`, that of its primary list. */
+export interface CatalogSource {
+  readonly index: string;
+  readonly bytes: Uint8Array;
+}
+
+/** One file of a package. */
+export interface CatalogRow {
+  readonly version: string;
+  readonly architecture: string;
+  readonly summary: string;
+  readonly path: string;
+  readonly timeMs?: number | undefined;
+  readonly marks: readonly string[];
+}
+
+/** The packages of an index. */
+export interface Catalog {
+  /** Name → lines with the JSON of a {@link CatalogRow}: the version that clients choose, and then the newest. */
+  readonly packages: ReadonlyMap<string, string>;
+  /** Whether imports have brought all of them. */
+  readonly isImported: boolean;
+  readonly characters: number;
+}
+
+const catalogMax = { rowsPerName: 1000, rowCharacters: 4096, names: 250_000, characters: 2 ** 26 };
+
+function* entriesOf(
+  { name }: PackageFormat,
+  { index, bytes }: CatalogSource,
+): Generator<ListedEntry> {
+  const content = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  const directory = index.replace(/\/index\.json$/, "");
+  if (name === "apt") yield* new AptTable(new BlockGzip(index, content)).entries();
+  if (name === "npm") yield* npmEntries(directory, JSON.parse(content.toString()));
+  const page = name === "python" && tryReadPage("json", content.toString());
+  if (page) yield* pythonEntries(directory.slice("simple/".length), page);
+  for (const text of name === "rpm" ? new BlockGzip(index, content).entries("</package>\n") : [])
+    yield [/<location href="([^"]+)"/.exec(text)?.[1] ?? "", text];
+}
+
+/** Positive for what clients prefer to a higher version. */
+const rankOf = ({ marks }: CatalogRow): number =>
+  Number(marks.includes("latest")) - Number(marks.includes("yanked"));
+
+function linesOf(format: PackageFormat, rows: CatalogRow[]): string {
+  rows.sort((a, b) => format.compareVersions(b.version, a.version));
+  const chosen = rows.reduce((best, row) => (rankOf(row) > rankOf(best) ? row : best));
+  return [chosen, ...rows.filter((row) => row !== chosen)]
+    .slice(0, catalogMax.rowsPerName)
+    .map((row) => JSON.stringify(row))
+    .filter((line) => line.length <= catalogMax.rowCharacters)
+    .join("\n");
+}
+
+function readCatalog(source: CatalogSource): Catalog {
+  const format = formatOfIndex(source.index);
+  const byName = new Map<string, CatalogRow[]>();
+  let isImported = !/"_added":/.test(format.merge ? Buffer.from(source.bytes).toString() : "");
+  for (const [path, text] of entriesOf(format, source)) {
+    const { name, version, architecture, summary, timeMs, marks, isAdded } = format.describe(
+      path,
+      text,
+    );
+    const row = { version, architecture, summary, path, timeMs, marks };
+    if (byName.get(name)?.push(row) === undefined) byName.set(name, [row]);
+    isImported &&= !isAdded;
+  }
+  const packages = new Map(Array.from(byName, ([name, rows]) => [name, linesOf(format, rows)]));
+  const characters = [...packages].reduce(
+    (sum, [name, text]) => sum + name.length + text.length + 64,
+    0,
+  );
+  const isValid = ([name, text]: readonly [string, string]): boolean =>
+    name.length <= 214 && text !== "";
+  demand(
+    packages.size <= catalogMax.names &&
+      characters <= catalogMax.characters &&
+      [...packages].every(isValid),
+    "too large",
+  );
+  return { packages, isImported, characters };
+}
+
+/** Returns `undefined` for an index that is invalid or too large. */
+export function catalogOf(source: CatalogSource): Catalog | undefined {
+  try {
+    return readCatalog(source);
+  } catch {
+    return undefined;
+  }
+}

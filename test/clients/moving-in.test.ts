@@ -1,0 +1,215 @@
+// Tier: ci
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { mkdir, readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { after, before, describe, type TestContext, test } from "node:test";
+import { aptBelow } from "../support/clients/apt.ts";
+import { must, put } from "../support/clients/ecosystem.ts";
+import { type Gpg, gpgAt } from "../support/clients/gpg.ts";
+import { controlOf, debOf, rpmOf } from "../support/clients/package-files.ts";
+import { Page } from "../support/clients/page.ts";
+import { dnfBelow } from "../support/clients/system-packages.ts";
+import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
+import { useSoleWriter } from "../support/hosts/sole-writer.ts";
+import { passOn, serveFor } from "../support/http/local-server.ts";
+import { needTools, runTool } from "../support/tools.ts";
+
+const page = new Page("docs/guides/moving-in.md");
+const keyName = "archive@example.org";
+
+describe(page.path, () => {
+  const { at, net } = useSoleWriter();
+  let gpg: Gpg;
+  let shell: Awaited<ReturnType<typeof newUser>>;
+  before(async () => {
+    needTools(
+      "reprepro",
+      "aptly",
+      "createrepo_c",
+      "dnf",
+      "rpmbuild",
+      "gpg",
+      "gpgv",
+      "dpkg-shlibdeps",
+    );
+    gpg = await gpgAt(at("gpg"));
+    await gpg.run("--quick-gen-key", keyName, "rsa2048");
+    await put(at("old.asc"), await gpg.run("--armor", "--export", keyName));
+    shell = await newUser(net(), { SMALTI_HOME: net().directory, GNUPGHOME: at("gpg") });
+  });
+  after(() => gpg?.stopAgent());
+  const run = (...lines: readonly string[]): Promise<string> => outputOf(shell(lines.join("\n")));
+
+  /** The old address serves a directory, until the tree takes its place. */
+  async function oldAddress(t: TestContext, directory: string, tree: string) {
+    const site = { url: "", hasMoved: false };
+    site.url = await serveFor(t, (request, response) => {
+      const path = decodeURIComponent(request.url ?? "");
+      if (site.hasMoved)
+        return passOn(
+          Object.assign(request, { url: `/${tree}${request.url}` }),
+          response,
+          net().host("w0").http,
+        );
+      readFile(join(directory, path)).then(
+        (bytes) => response.end(bytes),
+        () => response.writeHead(404).end(),
+      );
+    });
+    return site;
+  }
+
+  /** An apt with `demo` 0.1 installed. `upgrade` returns the version that it has afterwards. */
+  async function aptUser(name: string, sources: string, keyring = at("old.asc")) {
+    const flags = await aptBelow(at(name), sources.replaceAll("KEY", `[signed-by=${keyring}]`), {
+      "APT::Architecture": "amd64",
+    });
+    const apt = async (...args: string[]): Promise<void> => {
+      const { code, stdout, stderr } = await runTool("apt-get", [...flags, ...args], {
+        cwd: at(name, "out"),
+      });
+      assert.deepEqual([code, stderr], [0, ""], stdout);
+    };
+    let version = "0.1";
+    const upgrade = async (): Promise<string> => {
+      await put(at(name, "status"), `Status: install ok installed\n${controlOf("demo", version)}`);
+      await apt("update");
+      await apt("upgrade", "--yes", "--download-only");
+      const files = await readdir(at(name, "cache/archives"));
+      version =
+        files
+          .sort()
+          .findLast((file) => file.startsWith("demo_"))
+          ?.split("_")[1] ?? version;
+      return version;
+    };
+    return { apt, upgrade };
+  }
+
+  async function repreproArchive(home: string): Promise<void> {
+    const suite = (codename: string, alias: string): string =>
+      `Codename: ${codename}\nSuite: ${alias}\nOrigin: Acme\nLabel: Acme tools\nArchitectures: amd64 source\nComponents: main extra\nSignWith: yes\n`;
+    await put(
+      join(home, "archive/conf/distributions"),
+      `${suite("bookworm", "stable")}\n${suite("trixie", "testing")}`,
+    );
+    for (const version of ["1.0", "2.0", "3.0"])
+      await put(
+        join(home, `demo_${version}_all.deb`),
+        debOf("demo", version, { fields: "Section: misc\nPriority: optional\n" }),
+      );
+    await put(
+      join(home, "src/debian/control"),
+      "Source: src\nSection: misc\nPriority: optional\nMaintainer: T <t@example.invalid>\n\nPackage: src\nArchitecture: all\nDescription: x\n",
+    );
+    await put(join(home, "src/debian/source/format"), "3.0 (native)\n");
+    await put(
+      join(home, "src/debian/changelog"),
+      "src (1.0) stable; urgency=low\n\n  * x\n\n -- T <t@example.invalid>  Mon, 01 Jan 2024 00:00:00 +0000\n",
+    );
+    await run(
+      "dpkg-source -b src",
+      "reprepro -b archive includedeb bookworm demo_1.0_all.deb",
+      "reprepro -b archive includedeb trixie demo_2.0_all.deb",
+      "reprepro -b archive -C extra -S misc -P optional includedsc bookworm src_1.0.dsc",
+      "reprepro -b archive createsymlinks",
+    );
+  }
+
+  test("apt keeps upgrading through adoption, an upload, a promotion, pruning and a new key", async (t) => {
+    const home = (await run("pwd")).trim();
+    await repreproArchive(home);
+    const site = await oldAddress(t, join(home, "archive"), "repo");
+    const stable = await aptUser(
+      "stable",
+      `deb KEY ${site.url} stable main\ndeb-src KEY ${site.url} stable extra`,
+    );
+    const testing = await aptUser("testing", `deb KEY ${site.url} trixie main extra`);
+    const versions = async (): Promise<string> =>
+      `${await stable.upgrade()} ${await testing.upgrade()}`;
+    assert.equal(await versions(), "1.0 2.0");
+    const [variable = "", ...adoption] = page.next("adopt");
+    await failureOf(shell(adoption.join()), 1, /its users trust that key/);
+    await run(variable, ...adoption);
+    site.hasMoved = true;
+    assert.equal(await versions(), "1.0 2.0");
+    await stable.apt("source", "--download-only", "src");
+    const job = page.next("job");
+    await failureOf(shell(job.join()), 1, /rely on the GnuPG key/);
+    await run(variable, ...job);
+    assert.equal(await versions(), "1.0 3.0");
+    await run(variable, ...page.next("maintain"));
+    assert.equal(await versions(), "3.0 3.0");
+    assert.doesNotMatch(
+      await run("smalti ls repo/pool/main/d/demo 2>&1 || true", "smalti repo ls repo demo"),
+      /[12]\.0/,
+    );
+    assert.match(
+      await (await fetch(`${site.url}/dists/stable/key.asc`)).text(),
+      /PUBLIC KEY BLOCK/,
+    );
+    await run(variable, ...page.next("both"), "smalti repo rm repo src");
+    const moved = await aptUser(
+      "moved",
+      `deb KEY ${site.url} stable main`,
+      join(home, "new-key.asc"),
+    );
+    assert.deepEqual([await versions(), await moved.upgrade()], ["3.0 3.0", "3.0"]);
+    await put(join(home, "4.deb"), debOf("demo", "4.0"));
+    await run(variable, ...page.next("retire"), "smalti add repo 4.deb");
+    assert.equal(await moved.upgrade(), "4.0");
+    page.assertDone();
+  });
+
+  test("the users of aptly's output notice nothing", async (t) => {
+    const home = (await run("pwd")).trim();
+    for (const version of ["1.0", "2.0"])
+      await put(join(home, `a${version}.deb`), debOf("demo", version));
+    await run(
+      "aptly repo create -distribution=stable own",
+      "aptly repo add own a1.0.deb",
+      "aptly publish repo -architectures=amd64,arm64 -batch own",
+    );
+    const site = await oldAddress(t, join(home, ".aptly/public"), "aptly");
+    const user = await aptUser("aptly", `deb KEY ${site.url} stable main`);
+    assert.equal(await user.upgrade(), "1.0");
+    await run(
+      `export SMALTI_GPG_KEY=${keyName}`,
+      "smalti repo adopt .aptly/public aptly",
+      "smalti add aptly a2.0.deb",
+    );
+    site.hasMoved = true;
+    assert.equal(await user.upgrade(), "2.0");
+  });
+
+  test("dnf keeps its key and its groups", async (t) => {
+    await mkdir(at("rpms"));
+    await put(at("rpms/Packages/old.rpm"), await rpmOf(at("build"), "old"));
+    await put(at("new.rpm"), await rpmOf(at("build"), "new", "Requires: old\n"));
+    await put(
+      at("comps.xml"),
+      "<comps><group><id>tools</id><name>Tools</name><packagelist><packagereq>old</packagereq></packagelist></group></comps>",
+    );
+    await must("createrepo_c", ["-g", at("comps.xml"), at("rpms")]);
+    await gpg.run("--armor", "--detach-sign", at("rpms/repodata/repomd.xml"));
+    const site = await oldAddress(t, at("rpms"), "rpms");
+    const flags = await dnfBelow(at("dnf"));
+    await put(
+      at("dnf/yum.repos.d/a.repo"),
+      `[a]\nname=a\nbaseurl=${site.url}\ngpgcheck=0\nrepo_gpgcheck=1\ngpgkey=file://${at("old.asc")}\n`,
+    );
+    const dnf = (...args: string[]): Promise<string> =>
+      must("dnf", [...flags, "--refresh", "-y", ...args]);
+    await dnf("makecache");
+    await run(
+      `export SMALTI_GPG_KEY=${keyName}`,
+      `smalti repo adopt ${at("rpms")} rpms`,
+      `smalti add rpms ${at("new.rpm")}`,
+    );
+    site.hasMoved = true;
+    await dnf("install", "new");
+    assert.ok(existsSync(at("dnf/root/opt/old")));
+    assert.match(await dnf("group", "list"), /Tools/);
+  });
+});
