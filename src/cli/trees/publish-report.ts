@@ -39,7 +39,9 @@ export class UploadView {
   noteStaged(staged: number, total: number): void {
     if (performance.now() < this.#nextNoteMs) return;
     this.#nextNoteMs = performance.now() + stagedNoteMs;
-    this.#note(`${staged} of ${total} changes are staged; the tree changes once all are`);
+    this.#note(
+      `${Math.min(staged, total)} of ${total} changes are staged; the tree changes once all are`,
+    );
   }
 
   #note(text: string): void {

@@ -129,7 +129,7 @@ describe("package repositories", () => {
   test("publish and cp cannot damage a repository", async () => {
     await edit("add", "mixed", await deb("aa"));
     const foreign = await file("Release", Buffer.from("Suite: x"));
-    await failureOf(net().run("publish", foreign, "mixed/dists/x/"), 2, /did not write/);
+    await failureOf(net().run("publish", foreign, "mixed/dists/x/"), 2, /of another tool/);
     await failureOf(net().run("cp", "mixed/dists/stable", "mixed/dists/y"), 2, /another suite/);
     const rebuilt = [await deb("aa", "1", "x"), "mixed/pool/aa/aa_1_all.deb"];
     await failureOf(net().run("publish", ...rebuilt), 9, /VERSION_EXISTS/);

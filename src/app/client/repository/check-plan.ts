@@ -58,10 +58,7 @@ export async function checkPlan(
     const what =
       error instanceof Damage
         ? error.message
-        : messageOf(error).replace(
-            / belongs to.*/s,
-            " would be an index that smalti did not write",
-          );
+        : messageOf(error).replace(/ belongs to.*/s, " would be the index of another tool");
     throw new CodedError(
       "USAGE",
       `this would damage the package repository ${address}: ${what}; nothing was changed. Use add, rm, rollback or import --add; to copy packages between suites, see: smalti repo promote --help`,

@@ -196,7 +196,7 @@ async function requireSuite(
   if (!(await files.entry(markerDirectory)))
     throw new CodedError(
       "NOT_FOUND",
-      `${files.address} is no package repository; create one with smalti add, or smalti repo adopt`,
+      `${files.address} is no package repository; to create one, see: smalti add --help`,
     );
   const suites = (await files.list("dists")).filter((one) => one !== "superseded");
   if (name === undefined || suites.includes(name)) return name && resolveSuite(files, name);

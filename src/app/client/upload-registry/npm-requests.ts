@@ -31,7 +31,10 @@ async function readBody<T>(
     if (size <= bodyBytesMax) pieces.push(piece);
   }
   if (size > bodyBytesMax)
-    throw new CodedError("BAD_PACKAGE", "the upload is too large; pass its tarball to smalti add");
+    throw new CodedError(
+      "BAD_PACKAGE",
+      "the upload is too large; add its tarball instead: smalti add TREE FILE",
+    );
   const text = Buffer.concat(pieces).toString();
   const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), text);
   if (parsed.success) return parsed.output;

@@ -138,7 +138,7 @@ export function validField(name: string, value: unknown, pattern: RegExp): strin
 export function foreignIndexError(path: string): CodedError {
   return new CodedError(
     "FOREIGN_INDEX",
-    `${JSON.stringify(path)} belongs to an index that another tool wrote or changed; nothing was changed. Keep using that tool, or take over its output with: smalti repo adopt`,
+    `${JSON.stringify(path)} belongs to an index that another tool wrote or changed; nothing was changed. Keep using that tool, or take over its output with: smalti repo adopt DIR TREE`,
   );
 }
 

@@ -56,7 +56,9 @@ async function apt({ url, tree: id, list, suite: wanted }: UsagePlace): Promise<
       "apt-get update",
     ],
     signedIndex: `dists/${suite}/Release`,
-    ...(others.length > 0 && { note: `In place of ${suite}, there is also: ${others.join(", ")}` }),
+    ...(others.length > 0 && {
+      note: `This uses the suite ${suite}. The others are: ${others.join(", ")}`,
+    }),
   };
 }
 

@@ -67,7 +67,7 @@ output{font-size:.875rem;color:var(--soft)}[data-smalti-state=failed]+output{col
 .packages td{padding-block:.5rem;vertical-align:top}.packages td:first-child{width:60%}.packages td:nth-child(2){min-width:6rem;overflow-wrap:anywhere}
 details>p>kbd:only-child{padding:.375rem .625rem;background:color-mix(in srgb,var(--ink) 5%,var(--paper))}
 kbd{display:block;margin-top:.25rem;font:.875rem ui-monospace,"SF Mono",Consolas,monospace;user-select:all}
-@media (max-width:36rem){nav{margin:0}form,input{width:100%}:is(th,td)+:is(th,td){padding-left:.75rem;font-size:.75rem}td{height:2.25rem}.files tr>:nth-child(3){display:none}header{padding:.5rem 0;gap:0 .75rem}.head{margin-top:.75rem}}`;
+@media (max-width:36rem){nav{margin:0}form,input{width:100%}:is(th,td)+:is(th,td){padding-left:.75rem;font-size:.75rem}td{height:2.25rem}.packages td+td .small{font-size:.75rem}.files tr>:nth-child(3){display:none}header{padding:.5rem 0;gap:0 .75rem}.head{margin-top:.75rem}}`;
 
 /**
  * Filters a listing as the user types. Enter submits the search to the host, which searches all pages. Also loads
