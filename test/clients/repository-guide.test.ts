@@ -77,6 +77,7 @@ describe(`the commands of ${page.path} work as they are written`, () => {
       npm_config_audit: "false",
       npm_config_registry: `${url}/public/`,
       PIP_CONFIG_FILE: "/dev/null",
+      PIP_EXTRA_INDEX_URL: `${url}/public/simple`,
       PIP_INDEX_URL: `${url}/public/simple`,
     };
     return runTool("bash", ["--norc", "-c", script.join("\n")], { cwd, env });
@@ -116,10 +117,12 @@ describe(`the commands of ${page.path} work as they are written`, () => {
     const listing = await fetch(`${url}/repo/`, { headers: { accept: "text/html" } });
     assert.match(await listing.text(), /npm install --registry/);
     await put(join(work, "package.json"), '{"name":"tool","version":"1.0.0","files":[]}');
+    await put(join(work, "demo_1.5_all.deb"), debOf("demo", "1.5"));
     const daily = await outputOf(run(work, [...page.next("run"), ...page.next("daily")]));
     assert.match(daily, /^ tool +1\.0\.0 +npm .* next/m);
+    await rm(join(work, "demo_1.5_all.deb"));
     await outputOf(run(work, [...page.next("remove"), "apt-get update", "apt-get download demo"]));
-    assert.ok(existsSync(join(work, "demo_1.0_all.deb")));
+    assert.ok(existsSync(join(work, "demo_1.5_all.deb")));
     await failureOf(run(work, [`npm view --registry ${url}/repo/ @demo/thing`]), 1, /E404/);
     page.assertDone();
   });

@@ -9,6 +9,7 @@ import { put } from "../support/clients/ecosystem.ts";
 import { npmOf, wheelOf } from "../support/clients/package-files.ts";
 import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
 import { useSoleWriter } from "../support/hosts/sole-writer.ts";
+import { serveFor } from "../support/http/local-server.ts";
 import { needCondaTool, needTools } from "../support/tools.ts";
 
 const installed = (path: string): string =>
@@ -36,7 +37,7 @@ describe("add --run", () => {
       .map(({ version, marks }) => [version, ...marks].join(" "))
       .join(", ");
 
-  for (const [name, publish, tag, deprecate] of [
+  const tools = [
     ["npm", "npm publish", "npm dist-tag", "npm deprecate"],
     ["pnpm", "pnpm publish --no-git-checks", "pnpm dist-tag", "pnpm deprecate"],
     [
@@ -51,7 +52,8 @@ describe("add --run", () => {
       `node ${berry} npm tag`,
       "npm deprecate",
     ],
-  ] as const)
+  ] as const;
+  for (const [name, publish, tag, deprecate] of tools)
     test(`${name} publishes, tags and deprecates`, async () => {
       const shell = await user();
       const run = (version: string, command: string) =>
@@ -85,7 +87,7 @@ describe("add --run", () => {
     const add = (command: string, more = {}) =>
       shell(`${project("1.0.0", more)}\nsmalti add none --run '${command}'`);
     const stranger = 'curl -s -X PUT -d {} -H "authorization: Bearer x" "$SMALTI_REGISTRY"a >&2';
-    await failureOf(add(stranger), 1, /only the token of its run.*has not used/s);
+    await failureOf(add(stranger), 1, /only the token of its run.*uploaded nothing/s);
     await failureOf(
       add('npm publish && test -n "$SMALTI_KEY"'),
       1,
@@ -97,6 +99,27 @@ describe("add --run", () => {
       /publishConfig/,
     );
     await assert.rejects(shown("none"), { code: "NOT_FOUND" });
+  });
+
+  test("no tool reaches another registry, whatever a workspace says", async (t) => {
+    let requests = 0;
+    const old = await serveFor(t, (_, response) => response.end(`{"n":${++requests}}`));
+    const shell = await user();
+    const member = JSON.stringify({
+      name: "m",
+      version: "1.0.0",
+      license: "MIT",
+      publishConfig: { registry: old },
+    });
+    await outputOf(
+      shell(
+        `mkdir m; echo '${member}' > m/package.json; echo ${old.slice(5)}/:_authToken=x > m/.npmrc`,
+      ),
+    );
+    for (const [tool, publish] of tools) {
+      const { code, stderr } = await shell(`smalti add elsewhere --run 'cd m; ${publish}'`);
+      assert.deepEqual([code, requests], [1, 0], `${tool}: ${stderr}`);
+    }
   });
 
   test("a job needs only a link and its key, and so does the library", async () => {

@@ -14,7 +14,10 @@ type AddFlags = UpdateFlags & PackageOptions & { readonly run?: string };
 export function addCommand(program: Command): void {
   withOutput(withTrust(program.command("add <tree> [files...]")))
     .description("add .deb, .rpm, npm and Python packages to the repository at TREE or TREE/DIR")
-    .option("--run <command>", "add what this command uploads, such as npm publish or twine upload")
+    .option(
+      "--run <command>",
+      "run this command, also in a dry run, and add what it uploads: npm publish, twine upload, …",
+    )
     .option("--skip-existing", "skip versions that exist with other bytes, instead of failing")
     .option("--suite <name>", "suite of Debian packages", "stable")
     .option("--component <name>", "component of Debian packages", "main")

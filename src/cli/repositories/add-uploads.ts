@@ -19,7 +19,7 @@ export async function addUploads(
     const uploads = await collectUploads(command, repository, {
       directory,
       skipExisting: flags.skipExisting,
-      keepsStdout: flags.output === "json",
+      sendsStdoutToStderr: flags.output === "json",
       warn: printStderr,
     });
     await runUpdate(additionUpdate(uploads, target, flags), { ...flags, ...key });

@@ -78,7 +78,9 @@ export class ServedRepository {
   async printUsage(mirror: string): Promise<void> {
     const files = await this.#files();
     const [url, list] = [`${mirror}/${this.#tree}`, files.list.bind(files)];
-    const usage = await describeUsage({ url, tree: this.#tree, list });
+    const tail = async (path: string): Promise<string> =>
+      String((await files.read(path))?.subarray(-8) ?? "");
+    const usage = await describeUsage({ url, list, tail });
     for (const { client, lines, note } of usage)
       printLine([`users of ${client} run:`, ...lines, ...(note ? [`# ${note}`] : [])].join("\n  "));
     if (usage.length === 0)

@@ -121,17 +121,27 @@ test("a package.json cannot name its own download, and another tarball is no pac
   assert.equal(await inspect("a.tgz", gzipSync(tarOf({ notes: "" }))), undefined);
 });
 
-test("an index is plain gzip, whose bytes do not depend on its history", () => {
-  const write = (file: BlockGzip, lines: Iterable<string>, without?: string): Buffer => {
-    for (const line of lines) if (line !== without) file.append(line, line);
-    return file.finish().bytes;
+test("an index is plain gzip, whose bytes do not depend on its history", async () => {
+  const write = async (file: BlockGzip, lines: Iterable<string>, without?: string) => {
+    for (const line of lines) if (line !== without) await file.append(line, line);
+    return (await file.finish()).bytes;
   };
-  const lines = Array.from({ length: 2000 }, (_, i) => `é${i}\n`);
-  const whole = write(new BlockGzip("index"), lines);
-  assert.equal(gunzipSync(whole).toString(), lines.join(""));
+  const lines = Array.from({ length: 2000 }, (_, i) => `${"é".repeat(i === 9 ? 3e6 : 1)}${i}\n`);
+  const whole = await write(new BlockGzip("index"), lines);
+  assert.ok(gunzipSync(whole).toString() === lines.join(""));
   const edited = new BlockGzip("index", whole);
   assert.deepEqual(
-    write(edited, edited.entries("\n"), lines[700]),
-    write(new BlockGzip("index"), lines, lines[700]),
+    await write(edited, edited.entries("\n"), lines[700]),
+    await write(new BlockGzip("index"), lines, lines[700]),
   );
+});
+
+test("a tarball is read as npm unpacks it", async () => {
+  const manifestOf = async (members: Record<string, string>) =>
+    JSON.parse((await inspect("a.tgz", gzipSync(tarOf(members))))?.text ?? "{}").manifest;
+  const json = (version: string): string => JSON.stringify({ name: "a", version });
+  assert.equal(await manifestOf({ "./package/package.json": json("1.0.0") }), undefined);
+  const twice = { "./package.json": json("1.0.0"), "x/./package.json": json("2.0.0") };
+  const { version, scripts } = await manifestOf({ ...twice, "./binding.gyp": "" });
+  assert.deepEqual([version, scripts], ["2.0.0", { install: "node-gyp rebuild" }]);
 });

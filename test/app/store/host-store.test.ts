@@ -118,7 +118,7 @@ describe("recovery of what a host has signed", () => {
     const { store } = await opened();
     await store.markFailed("a test");
     const { found, store: again } = await opened();
-    assert.equal(found.maySign, false);
+    assert.deepEqual([found.maySign, found.isIntact], [false, true]);
     await cosigned(again, 3);
     const { found: still, store: third } = await opened();
     assert.equal(still.maySign, false);

@@ -133,6 +133,12 @@ describe("package repositories", () => {
     await failureOf(net().run("cp", "mixed/dists/stable", "mixed/dists/y"), 2, /another suite/);
     const rebuilt = [await deb("aa", "1", "x"), "mixed/pool/aa/aa_1_all.deb"];
     await failureOf(net().run("publish", ...rebuilt), 9, /VERSION_EXISTS/);
+    await net().must("get", "mixed", at("copy"));
+    await edit("add", "mixed", await deb("later"), await file("1.tgz", npmOf("b", "1.0.0")));
+    await failureOf(net().run("publish", at("copy"), "mixed"), 2, /no longer list/);
+    await edit("repo", "rm", "mixed", "b");
+    await edit("add", "rival", await file("1.tgz", npmOf("b", "1.0.0", { other: 1 })));
+    await failureOf(net().run("cp", "rival/b/", "mixed/b/"), 9, /once existed/);
   });
 
   test("a takedown by digest reaches the indices of all repositories", async () => {

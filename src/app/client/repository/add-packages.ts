@@ -2,7 +2,7 @@ import { hasCode, messageOf } from "../../../core/base/index.ts";
 import { amendNpm, type NpmAmendment, npmFormat } from "../../shared/packages/index.ts";
 import type { Compare } from "../changes/index.ts";
 import { Admission, type Candidate } from "./admission.ts";
-import { editRepository } from "./edit-repository.ts";
+import { compareEdit } from "./compare-edit.ts";
 import type { PlaceOptions } from "./local-packages.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import { applySettings } from "./set-settings.ts";
@@ -32,7 +32,7 @@ export function compareAddition(
   directory: string,
   { skipExisting, origin, label }: PackageOptions,
 ): Compare {
-  return editRepository(directory, async (edit, remote, options) => {
+  return compareEdit(directory, async (edit, remote, options) => {
     const admission = await Admission.open(edit, packages);
     if ((origin ?? label) !== undefined) await applySettings(edit, { origin, label }, remote.warn);
     for (const one of packages)

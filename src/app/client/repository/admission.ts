@@ -12,7 +12,7 @@ import {
   versionExistsError,
 } from "../../shared/packages/index.ts";
 import { removedPath } from "../../shared/repository-layout/index.ts";
-import { findHolders, readListings, resolveSuite } from "./listings.ts";
+import { findHolders, type Listing, readListings, resolveSuite } from "./listings.ts";
 import { suiteScope } from "./removals.ts";
 import type { Addition, PackageContent, RepositoryEdit } from "./repository-edit.ts";
 
@@ -39,7 +39,8 @@ function scopeOf(index: string): string {
   return aptFormat.indexPath.test(index) ? `${suite} ${table}` : index;
 }
 
-const keyOf = (index: string, { defaultPath }: PackageFacts): string =>
+/** Equal for the entries that must have the same bytes. */
+export const versionKey = (index: string, { defaultPath }: PackageFacts): string =>
   `${scopeOf(index)} ${packageIdentity(defaultPath)}`;
 
 /** The gate through which a publisher's packages join indices. It chooses their paths, and keeps their versions' bytes. */
@@ -47,6 +48,8 @@ export class Admission {
   readonly #edit: RepositoryEdit;
   /** By scope and identity. Bound: the versions of this command's packages. */
   readonly #members = new Map<string, Member>();
+  /** The index that lists a name, by scope and name. Bound: the same. */
+  readonly #homes = new Map<string, string>();
   /** The new entries of npm and Python, by index. Bound: the packages of one command. */
   readonly #merged = new Map<string, Map<string, string>>();
 
@@ -78,11 +81,26 @@ export class Admission {
           index,
           names: names.get(scopeOf(index)),
         }))
-          admission.#members.set(keyOf(index, one.facts), {
-            ...one,
-            digest: one.facts.files[0]?.digest,
-          });
+          admission.#learn(one);
     return admission;
+  }
+
+  #learn({ index, path, text, facts }: Listing): void {
+    this.#members.set(versionKey(index, facts), {
+      index,
+      path,
+      text,
+      digest: facts.files[0]?.digest,
+    });
+    this.#homes.set(`${scopeOf(index)} ${facts.name}`, index);
+  }
+
+  #noteOtherComponent(index: string, { name }: PackageFacts): void {
+    const home = this.#homes.get(`${scopeOf(index)} ${name}`) ?? index;
+    if (home !== index)
+      this.#edit.warn(
+        `warning: ${name} joins the component ${aptPlaceOf(index).component}, but ${aptPlaceOf(home).component} has it too; to choose one, use --component`,
+      );
   }
 
   async #resolve(index: string): Promise<string> {
@@ -113,7 +131,8 @@ export class Admission {
         );
     await this.#edit.add(...additions);
     const { index, path, text } = entry;
-    this.#members.set(keyOf(index, facts), { ...entry, digest });
+    if (!candidate.isPlaced) this.#noteOtherComponent(index, facts);
+    this.#members.set(versionKey(index, facts), { ...entry, digest });
     if (formatOfIndex(index).merge === undefined) this.#edit.enter(entry);
     else
       this.#merged.set(
@@ -164,7 +183,7 @@ export class Admission {
     },
   ): Promise<IndexEntry> {
     const { index, path, text, isPlaced } = candidate;
-    const member = this.#members.get(keyOf(index, facts));
+    const member = this.#members.get(versionKey(index, facts));
     if (member !== undefined && member.digest !== digest)
       throw versionExistsError(member.path, "exists");
     // An adopted entry may have fields that its package lacks.

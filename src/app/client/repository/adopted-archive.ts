@@ -5,6 +5,7 @@ import { readdir, readFile, readlink } from "node:fs/promises";
 import { basename, join, posix } from "node:path";
 import { CodedError, hasCode, messageOf } from "../../../core/base/index.ts";
 import { parsePath } from "../../../core/mirror/index.ts";
+import { unlessAbsent } from "../../../io/files/index.ts";
 import { compressionSuffixes, readIndex, unverifiedText } from "../../shared/import/index.ts";
 import {
   type AptPlace,
@@ -47,7 +48,8 @@ export interface AdoptedArchive {
   readonly signatures: ReadonlyMap<string, readonly string[]>;
 }
 
-const clientFile = /^(RPM-GPG-KEY.*|KEYS?|.+\.(asc|gpg|pgp|key|pub|list|sources|repo))$/;
+const clientFile =
+  /^(RPM-GPG-KEY.*|KEYS?|(.+[.-])?(asc|gpg|pgp|(pub)?key|pub)|.+\.(list|sources|repo))$/;
 const listedIndex =
   /^ \w+ +\d+ (.+?)\/((?:debian-installer\/)?binary-[\w-]+\/Packages|source\/Sources)(?:\.\w+)?$/gm;
 
@@ -108,7 +110,10 @@ class ArchiveReader {
   }
 
   async readSuites(): Promise<void> {
-    for (const entry of await readdir(this.#at("dists"), { withFileTypes: true }).catch(() => [])) {
+    const entries = await unlessAbsent(this.#at("dists"), (path) =>
+      readdir(path, { withFileTypes: true }),
+    );
+    for (const entry of entries ?? []) {
       const path = `dists/${entry.name}`;
       if (entry.isSymbolicLink())
         this.aliases.set(entry.name, basename(await readlink(this.#at(path))));
@@ -219,7 +224,9 @@ class ArchiveReader {
     if (!existsSync(this.#at(path))) return undefined;
     const repomd = await readFile(this.#at(path), "utf8");
     this.#noteSignature(path, [`${path}.asc`, path]);
-    const [primary = ""] = locationsIn(repomd.slice(repomd.indexOf('<data type="primary">')));
+    const [primary] = locationsIn(repomd.split('<data type="primary">')[1] ?? "");
+    if (primary === undefined)
+      throw refusal(`${path} names no primary list in the way of createrepo_c`);
     const { file } = await this.#content(primary);
     for (const entry of (await readIndex([file])).split("<package ").slice(1))
       await this.#readRpm(entry);

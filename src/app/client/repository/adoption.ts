@@ -13,7 +13,7 @@ import { markerDirectory } from "../../shared/repository-layout/index.ts";
 import type { Compare, Remote } from "../changes/index.ts";
 import { Admission } from "./admission.ts";
 import type { AdoptedArchive } from "./adopted-archive.ts";
-import { editRepository } from "./edit-repository.ts";
+import { compareEdit } from "./compare-edit.ts";
 import { secretFingerprint, signersOf } from "./gnupg.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import { chooseGpgKey, refuseUnsigned } from "./set-settings.ts";
@@ -24,14 +24,14 @@ export function compareAdoption(
   directory: string,
   gpgKey: string | false | undefined,
 ): Compare {
-  return editRepository(directory, async (edit, remote) => {
+  return compareEdit(directory, async (edit, remote) => {
     await chooseSigner(archive, gpgKey, { edit, remote });
     if (archive.suites.size > 0) await adoptSuites(archive, edit);
     const { furtherLists, packages } = archive;
     if (furtherLists !== undefined) {
       if (!isOwnRepomd(String(await edit.read("repodata/repomd.xml"))))
         await dropBelow("repodata", edit);
-      await edit.use(rpmFormat);
+      await edit.markFormat(rpmFormat);
       edit.writeWith(rpmFormat, (edits) => writeRepodata(edits, edit, furtherLists));
     }
     const admission = await Admission.open(edit, packages);
@@ -89,7 +89,7 @@ async function adoptSuites(
       label: fields.get("Label") ?? "",
       ...(architectures.length > 0 && { architectures }),
     });
-  await edit.use(aptFormat);
+  await edit.markFormat(aptFormat);
   for (const index of indices) edit.touch(index);
   for (const [alias, target] of aliases)
     await edit.put(`dists/${alias}`, { leaf: { kind: "link", target } });

@@ -16,6 +16,8 @@ import {
 } from "../../shared/packages/index.ts";
 import type { PlannedChange } from "../publish/index.ts";
 import { NoticeBoard } from "../verify/index.ts";
+import { compareVersions } from "./check-versions.ts";
+import { mainSignaturePath, signedPath } from "./index-signing.ts";
 import { findHolders, formatsIn, type Listing, readListings } from "./listings.ts";
 import { PlannedRepository } from "./planned-repository.ts";
 import { RepositoryFiles, type RepositoryPlace } from "./repository-files.ts";
@@ -35,7 +37,7 @@ class Damage extends CodedError {
 export async function checkPlan(
   place: RepositoryPlace,
   changes: ReadonlyMap<string, PlannedChange>,
-  mayEnd: boolean,
+  { mayEnd, mayDelist }: Readonly<Record<"mayEnd" | "mayDelist", boolean>>,
 ): Promise<void> {
   const planned = new PlannedRepository(new RepositoryFiles(place), changes);
   const address = shellQuote(planned.before.address);
@@ -47,11 +49,10 @@ export async function checkPlan(
     );
   if (formats.length === 0) return;
   try {
-    await readSettings(planned);
+    if ((await readSettings(planned)).gpgKey !== undefined) checkSignatures(planned);
     const listings = await changedPackages(planned);
     for (const format of formats)
-      for (const index of await touchedIndices(planned, format, !old.includes(format)))
-        await checkListings(planned, await readListings(planned, { format, index }));
+      await checkIndices(planned, format, { isNew: !old.includes(format), mayDelist });
     await checkListings(planned, listings);
   } catch (error) {
     if (!hasCode(error, "FOREIGN_INDEX")) throw error;
@@ -64,6 +65,30 @@ export async function checkPlan(
       `this would damage the package repository ${address}: ${what}; nothing was changed. Use add, rm, rollback or import --add; to copy packages between suites, see: smalti repo promote --help`,
     );
   }
+}
+
+async function checkIndices(
+  planned: PlannedRepository,
+  format: PackageFormat,
+  { isNew, mayDelist }: Readonly<Record<"isNew" | "mayDelist", boolean>>,
+): Promise<void> {
+  const indices = await touchedIndices(planned, format, isNew);
+  const all: (readonly Listing[])[] = [];
+  for (const index of indices) all.push(await readListings(planned, { format, index }));
+  await checkListings(planned, all.flat());
+  if (isNew || indices.length === 0) return;
+  const [lost] = await compareVersions(planned, { format, indices }, all.flat());
+  if (lost !== undefined && !mayDelist)
+    throw new Damage(
+      `${lost.index} would no longer list ${JSON.stringify(lost.path)}, and you have not asked for deletions`,
+    );
+}
+
+/** The writers would not renew a job's own signature. */
+function checkSignatures({ changes }: PlannedRepository): void {
+  for (const [path, { leaf }] of changes)
+    if (leaf && signedPath.test(path) && !changes.get(mainSignaturePath(path))?.leaf)
+      throw new Damage(`${path} would change without its signature`);
 }
 
 /** Returns the entries that name a changed file afterwards. */
@@ -93,6 +118,7 @@ async function touchedIndices(
   if (format.name === "python" && planned.changes.get("simple/index.html")?.leaf)
     throw new Damage("simple/index.html would make it an index of another tool");
   if (entryPoints.size === 0 && !isNew) return [];
+  if (format.merge !== undefined && isNew) return presentIndices(planned, format);
   if (format.merge !== undefined)
     return [...entryPoints].filter((path) => format.indexPath.test(path));
   // This reads the list of superseded files.
@@ -103,6 +129,16 @@ async function touchedIndices(
     (index) =>
       isNew || format.name === "rpm" || entryPoints.has(`dists/${aptPlaceOf(index).suite}/Release`),
   );
+}
+
+async function presentIndices(
+  planned: PlannedRepository,
+  format: PackageFormat,
+): Promise<readonly string[]> {
+  const present: string[] = [];
+  for (const index of await format.allIndices(planned))
+    if (await format.entryPointOf(index, planned)) present.push(index);
+  return present;
 }
 
 const readOnly = (view: PlannedRepository): RepositoryDraft => ({

@@ -1,5 +1,6 @@
 import * as v from "valibot";
 import { compareText } from "../../../core/base/index.ts";
+import { yieldIfDue } from "../../shared/async/index.ts";
 import { aptPlaceOf, foreignIndexError } from "../../shared/packages/index.ts";
 import { markerDirectory } from "../../shared/repository-layout/index.ts";
 import { detached } from "./listings.ts";
@@ -78,7 +79,7 @@ export interface ListedFile extends Omit<Supplied, "source"> {
 }
 
 /** Finds the files in the indices that a folder writes. It reads only the indices that have changed since the last time. */
-export class ListedPackages {
+export class ListedFileCache {
   /** By the path and hash of an index. Bound: one state of the repository. */
   #known: ReadonlyMap<string, readonly string[]> = new Map();
 
@@ -114,10 +115,10 @@ async function listedIn(
 ): Promise<readonly string[]> {
   const format = await paths.generatorOf(index);
   const listed: string[] = [];
-  for (const [path, text] of (await format?.read(index, files)) ?? [])
-    for (const file of path.endsWith(".dsc")
-      ? (format?.describe(path, text).files ?? [])
-      : [{ path }])
-      listed.push(detached(file.path));
+  for (const [path, text] of (await format?.read(index, files)) ?? []) {
+    const own = path.endsWith(".dsc") ? (format?.describe(path, text).files ?? []) : [{ path }];
+    listed.push(...own.map((file) => detached(file.path)));
+    await yieldIfDue();
+  }
   return listed;
 }

@@ -18,13 +18,18 @@ import type { OrderedDifference } from "../publish/index.ts";
 import { ChangeSet } from "./change-set.ts";
 import {
   difference,
-  FolderPackages,
+  FolderAdmission,
   mayBePackage,
   type Pass,
   removeGone,
-} from "./folder-packages.ts";
+} from "./folder-admission.ts";
 import { readSources, writeSources } from "./folder-records.ts";
-import { plainCopies, refuseClashes, remaining, unmanaged } from "./plain-files.ts";
+import {
+  filterPlainChanges,
+  findUntouchedFiles,
+  plainCopies,
+  refuseClashes,
+} from "./plain-files.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import type { FileLeaf } from "./repository-files.ts";
 
@@ -34,13 +39,13 @@ const pythonMarker = `${markerDirectory}/python`;
 export class PackageFolder {
   /** The public key to publish beside the indices, unless the folder has a file of that name. */
   publicKey: string | undefined;
-  readonly #name: string;
-  readonly #packages: FolderPackages;
+  readonly #folder: string;
+  readonly #packages: FolderAdmission;
 
   /** With `hasSuiteFolders`, the first folder of a Debian package's path names its suite. */
-  constructor(name: string, warn: Warn, hasSuiteFolders = false) {
-    this.#name = name;
-    this.#packages = new FolderPackages(name, hasSuiteFolders, warnOnce(warn));
+  constructor(folder: string, warn: Warn, hasSuiteFolders = false) {
+    this.#folder = folder;
+    this.#packages = new FolderAdmission(folder, hasSuiteFolders, warnOnce(warn));
   }
 
   /** `hooks` learn of the packages and the other files, but not of the indices. */
@@ -67,17 +72,17 @@ export class PackageFolder {
       await edit.finish();
       if (!candidates.has(keyFileName)) await this.#writeKey(pass);
       const supplied = new Set([...pass.sources.values()].map(({ path }) => path));
+      const isStale = (path: string): boolean =>
+        options.delete === true &&
+        earlier.files.has(path) &&
+        !supplied.has(path) &&
+        !changes.has(path) &&
+        path !== keyFileName;
       const plain = differences
         .map((one) => (packages.has(one.path) ? { ...one, after: undefined } : one))
         .filter(
           ({ path, before, after }) =>
-            after ??
-            (before &&
-              options.delete &&
-              earlier.files.has(path) &&
-              !supplied.has(path) &&
-              !changes.has(path) &&
-              path !== keyFileName),
+            after !== undefined || (before !== undefined && isStale(path)),
         );
       const files = scanned.filter((path) => !packages.has(path));
       await writeSources(edit, {
@@ -85,11 +90,13 @@ export class PackageFolder {
         files: new Set([
           ...files,
           ...(await plainCopies(candidates, edit)),
-          ...(await remaining(earlier.files, plain, edit)),
+          ...(await findUntouchedFiles(earlier.files, plain, edit)),
         ]),
       });
-      const sent = await unmanaged(plain, { files: edit.files, supplied: earlier.files }, (path) =>
-        changes.has(path === "simple/index.html" ? pythonMarker : path),
+      const sent = await filterPlainChanges(
+        plain,
+        { files: edit.files, supplied: earlier.files },
+        (path) => changes.has(path === "simple/index.html" ? pythonMarker : path),
       );
       refuseClashes(sent, differences, changes);
       for (const one of sent) options.into.push(one);
@@ -117,7 +124,7 @@ export class PackageFolder {
     if (hooks?.defers?.(source) === true) return false;
     if (deleteExcluded === true) return true;
     if (excludedBy(filter)(source, false)) return false;
-    return lstat(join(this.#name, source)).then(
+    return lstat(join(this.#folder, source)).then(
       () => false,
       (error: unknown) => /^ENO(ENT|TDIR)$/.test(codeOf(error)),
     );
@@ -147,11 +154,15 @@ export class PackageFolder {
       defers: hooks?.defers ?? (() => false),
       onCompared: async () => undefined,
     };
-    const { close, ...compared } = await compareDirectory({ name: this.#name, path: "" }, remote, {
-      ...options,
-      importer,
-      into: differences,
-    });
+    const { close, ...compared } = await compareDirectory(
+      { name: this.#folder, path: "" },
+      remote,
+      {
+        ...options,
+        importer,
+        into: differences,
+      },
+    );
     close?.();
     return { compared, differences, candidates, scanned };
   }

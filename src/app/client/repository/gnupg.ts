@@ -45,8 +45,15 @@ export async function secretFingerprint(key: string): Promise<string> {
 
 /** Returns a public key in ASCII armour. */
 export async function exportKey(fingerprint: string): Promise<Buffer> {
-  return (await gpg(["--armor", "--export-options", "export-minimal", "--export", fingerprint]))
-    .output;
+  const { isOk, output, errors } = await gpg([
+    "--armor",
+    "--export-options",
+    "export-minimal",
+    "--export",
+    fingerprint,
+  ]);
+  if (isOk && output.length > 0) return output;
+  throw new CodedError("UNSIGNABLE", `gpg cannot export the key ${fingerprint}: ${errors}`);
 }
 
 /** Returns a text with its signature, or the signature alone, in ASCII armour. */

@@ -12,6 +12,10 @@ import type { RepositoryFiles } from "./repository-files.ts";
 /** Matches the files of a repository that clients expect to be signed. */
 export const signedPath: RegExp = /^(dists\/[^/]+\/Release|repodata\/repomd\.xml)$/;
 
+/** The signature that clients request first. */
+export const mainSignaturePath = (index: string): string =>
+  index.replace(/Release$/, "InRelease").replace(/xml$/, "xml.asc");
+
 type Draft = RepositoryDraft & { readonly files: RepositoryFiles };
 
 async function rulesOf({ trust, writers, tree }: Remote): Promise<readonly KeyRule[]> {

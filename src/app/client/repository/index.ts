@@ -8,10 +8,9 @@ export { type Additions, compareAddition, type PackageOptions } from "./add-pack
 export { readArchive } from "./adopted-archive.ts";
 export { compareAdoption } from "./adoption.ts";
 export { checkPlan } from "./check-plan.ts";
-export { compareRemovalWithIndices, compareRollback } from "./edit-repositories.ts";
+export { compareRemovalWithIndices, compareRollback } from "./compare-paths.ts";
 export { PackageFolder } from "./follow-folder.ts";
 export { findListedCopies } from "./listed-copies.ts";
-export type { PackageSelection } from "./listings.ts";
 export { aptPlace, type LocalPackage, readPackage, readPackages } from "./local-packages.ts";
 export {
   comparePackageRemoval,
@@ -24,6 +23,7 @@ export {
 export type { FetchedPackages } from "./merge-import.ts";
 export { compareImport } from "./merge-import.ts";
 export { type ListedPackage, listRepository } from "./package-rows.ts";
+export type { PackageSelection } from "./package-selection.ts";
 export { findVersions } from "./package-versions.ts";
 export { refuseEarlierRelease } from "./release-dates.ts";
 export { RepositoryFiles } from "./repository-files.ts";

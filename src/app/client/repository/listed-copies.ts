@@ -27,11 +27,13 @@ export async function findListedCopies(
     const [, tree = "", path = ""] = /^([^/]*)\/(.*)$/s.exec(hint) ?? [];
     const isCovered =
       isTreeName(tree) && parsePath(path).ok && (patterns.includes("*") || scope.has(tree, path));
-    if (isCovered && (await isListed({ ...state, tree }, path, sha256))) listed.push(hint);
+    if (isCovered && (await isListed({ ...state, tree }, path, sha256)))
+      listed.push(hint.replace(/\.metadata$/, ""));
   }
   return listed;
 }
 
+/** pip fails on a wheel whose metadata are withheld. */
 async function isListed(
   place: Omit<RepositoryPlace, "directory">,
   treePath: string,
@@ -42,5 +44,5 @@ async function isListed(
     (await tree.file(treePath))?.digest === content && (await findRepository(tree, treePath));
   if (!found) return false;
   const files = new RepositoryFiles({ ...place, directory: found.directory });
-  return (await findHolders(files, new Set([found.path]))).size > 0;
+  return (await findHolders(files, new Set([found.path.replace(/\.metadata$/, "")]))).size > 0;
 }

@@ -2,13 +2,14 @@
 
 import { CodedError } from "../../../core/base/index.ts";
 import { isPrerelease } from "../../shared/import/index.ts";
-import { aptPlaceOf, withYank } from "../../shared/packages/index.ts";
+import { aptPlaceOf, isAddedName, withYank } from "../../shared/packages/index.ts";
 import { newestOf } from "../../shared/repository-layout/index.ts";
 import type { Compare, Warn } from "../changes/index.ts";
 import { Admission } from "./admission.ts";
-import { editRepository } from "./edit-repository.ts";
-import { type Listing, type PackageSelection, selectListings } from "./listings.ts";
+import { compareEdit } from "./compare-edit.ts";
+import type { Listing } from "./listings.ts";
 import { aptPlace } from "./local-packages.ts";
+import { hasVersion, type PackageSelection, selectListings } from "./package-selection.ts";
 
 /** Groups the versions among which a client chooses. Each group has the newest first. */
 function versionGroups(listings: readonly Listing[]): readonly (readonly Listing[])[] {
@@ -38,8 +39,8 @@ export function comparePromotion(
   { from, to, packages = [], component }: Promotion,
 ): Compare {
   aptPlace({ suite: to, component });
-  return editRepository(directory, async (edit) => {
-    const named = packages.filter((one) => /[=@]/.test(one));
+  return compareEdit(directory, async (edit) => {
+    const named = packages.filter(hasVersion);
     const others = packages.filter((one) => !named.includes(one));
     const select = (some: readonly string[]): Promise<readonly Listing[]> =>
       selectListings(edit.files, { suite: from, packages: some });
@@ -64,7 +65,7 @@ export function comparePromotion(
 export function comparePackageRemoval(directory: string, selection: PackageSelection): Compare {
   if ((selection.packages ?? []).length === 0)
     throw new CodedError("USAGE", "name at least one package");
-  return editRepository(directory, async (edit) => {
+  return compareEdit(directory, async (edit) => {
     for (const one of await selectListings(edit.files, selection)) edit.removals.withdraw(one);
     return undefined;
   });
@@ -103,12 +104,12 @@ export function comparePruning(
 ): Compare {
   if (!Number.isSafeInteger(keep) || keep < 1)
     throw new CodedError("USAGE", "--keep takes a number of versions, at least 1");
-  if (selection.packages?.some((one) => /[=]|.@/.test(one)))
+  if (selection.packages?.some(hasVersion))
     throw new CodedError(
       "USAGE",
       "pruning takes names without versions; to remove a version, use: smalti repo rm TREE NAME=VERSION",
     );
-  return editRepository(directory, async (edit, { warn }, { dryRun }) => {
+  return compareEdit(directory, async (edit, { warn }, { dryRun }) => {
     const groups = versionGroups(await selectListings(edit.files, selection));
     for (const one of groups.flatMap((group) => outdatedIn(group, keep))) {
       edit.removals.withdraw(one);
@@ -137,18 +138,23 @@ export interface Yank {
 
 /** Marks the files of a Python release as yanked (PEP 592). */
 export function compareYank(directory: string, { release, reason, undo }: Yank): Compare {
-  if (!release.includes("=") || /\p{Cc}|^.{1001}/u.test(reason ?? ""))
+  if (!hasVersion(release) || /\p{Cc}|^.{1001}/u.test(reason ?? ""))
     throw new CodedError(
       "USAGE",
       "a yank takes NAME==VERSION, and a reason of one line with at most 1000 characters",
     );
-  return editRepository(directory, async (edit) => {
+  return compareEdit(directory, async (edit) => {
     const all = await selectListings(edit.files, { packages: [release] });
     const files = all.filter(({ format }) => format.name === "python");
     if (files.length === 0)
       throw new CodedError(
         "USAGE",
         `${release} is no Python release; for npm, use: smalti add TREE --run 'npm deprecate …'`,
+      );
+    if (!(await isAddedName(files[0]?.index ?? "", edit)))
+      throw new CodedError(
+        "USAGE",
+        `${release} was imported, and the next import would restore the registry's marks; to withdraw it for good, see: smalti takedown --help`,
       );
     for (const one of files)
       edit.enter({ ...one, text: withYank(one.text, undo === true ? undefined : reason || true) });

@@ -67,7 +67,7 @@ async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void
   const { edit, isKeeping, warn } = merge;
   const upstream = describeUpstream(fetched);
   const { index, format, offers } = upstream;
-  if (await isAddedName(index, (path) => offers.has(path), edit))
+  if (await isAddedName(index, edit, offers))
     return warn(`note: left out, since that name was added to this repository: ${fetched.name}`);
   const listed = new Map(await format.read(index, edit));
   await refuseUnknown(fetched, upstream, merge);

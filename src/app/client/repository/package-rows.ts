@@ -1,6 +1,6 @@
 import { compareText } from "../../../core/base/index.ts";
 import { aptPlaceOf } from "../../shared/packages/index.ts";
-import { type PackageSelection, selectListings } from "./listings.ts";
+import { type PackageSelection, selectListings } from "./package-selection.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
 
 /** A package in one index of a repository. */

@@ -16,7 +16,7 @@ import type { FileLeaf } from "./repository-files.ts";
 import { findRepository, RepositoryFiles } from "./repository-files.ts";
 
 /** Returns those of some paths that the tree has, and that these differences leave alone. */
-export async function remaining(
+export async function findUntouchedFiles(
   paths: Iterable<string>,
   differences: readonly OrderedDifference[],
   edit: RepositoryEdit,
@@ -47,7 +47,7 @@ export async function plainCopies(
 }
 
 /** The gate for plain files. It leaves out a deletion of what any repository manages, and throws FOREIGN_INDEX for a write. */
-export async function unmanaged(
+export async function filterPlainChanges(
   differences: readonly OrderedDifference[],
   { files, supplied }: { readonly files: RepositoryFiles; readonly supplied: ReadonlySet<string> },
   isTaken: (path: string) => boolean,

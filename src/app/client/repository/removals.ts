@@ -16,7 +16,7 @@ interface Edit extends RepositoryDraft {
   readonly files: RepositoryFiles;
   prepare(paths: readonly string[], more: readonly string[]): Promise<void>;
   editsOf(format: PackageFormat): ReadonlyMap<string, IndexEdit>;
-  include(format: PackageFormat): void;
+  rewriteIndices(format: PackageFormat): void;
   touch(index: string): Map<string, string | undefined>;
 }
 
@@ -101,7 +101,7 @@ export class Removals {
     const leaf = await edit.files.file(path);
     // The update must conflict with one that lists the file meanwhile. An npm index goes with its last file.
     const format = formatOfPath(path) ?? formatOfAdoptedPath(path);
-    if (format !== undefined) edit.include(format);
+    if (format !== undefined) edit.rewriteIndices(format);
     for (const index of format?.merge ? await format.indicesOf(path, edit) : []) edit.touch(index);
     await edit.write(path, undefined);
     if ((await edit.files.file(`${path}.metadata`)) !== undefined)

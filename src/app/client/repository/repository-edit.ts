@@ -1,5 +1,5 @@
 import { inflateRawSync } from "node:zlib";
-import type { Digest } from "../../../core/base/index.ts";
+import { CodedError, type Digest } from "../../../core/base/index.ts";
 import { type Entry, forbiddenPath, type Leaf, mayWrite } from "../../../core/mirror/index.ts";
 import type {
   IndexEdit,
@@ -32,7 +32,7 @@ import type { ChangeSet } from "./change-set.ts";
 import { inTheWay } from "./change-set.ts";
 import { signedPath, signLocally } from "./index-signing.ts";
 import { Removals } from "./removals.ts";
-import { type FileLeaf, RepositoryFiles } from "./repository-files.ts";
+import { type FileLeaf, indexBytesMax, RepositoryFiles } from "./repository-files.ts";
 import { encodeSettings, readSettings } from "./settings.ts";
 
 /** A file, and its local copy unless the network has it. */
@@ -97,6 +97,10 @@ export class RepositoryEdit implements RepositoryDraft {
     return Math.max(1000 * this.timeS, embargo);
   }
 
+  warn(message: string): void {
+    this.#remote.warn(message);
+  }
+
   /** Known once {@link finish} has begun. */
   get settings(): RepositorySettings {
     return this.#settings;
@@ -115,6 +119,11 @@ export class RepositoryEdit implements RepositoryDraft {
   }
 
   async write(path: string, bytes: Uint8Array | undefined): Promise<void> {
+    if ((bytes?.length ?? 0) > indexBytesMax)
+      throw new CodedError(
+        "BAD_PACKAGE",
+        `${JSON.stringify(path)} would be larger than 256 MiB, which no later edit could read; nothing was changed. Remove packages, or add these to another repository`,
+      );
     if (bytes !== undefined && signedPath.test(path)) this.signedTexts.set(path, bytes);
     await this.put(path, bytes && (await this.#changes.store(bytes)));
   }
@@ -171,17 +180,17 @@ export class RepositoryEdit implements RepositoryDraft {
           throw inTheWay(this.files.inTree(above));
     }
     for (const addition of additions) {
-      await this.restore(addition);
+      await this.putPackage(addition);
       this.#added.set(packageIdentity(addition.path), addition.leaf.digest);
     }
   }
 
   /** Like {@link add}, whatever bytes the path has now. */
-  async restore({ path, leaf, file, metadata }: Addition): Promise<void> {
+  async putPackage({ path, leaf, file, metadata }: Addition): Promise<void> {
     const format = formatOfPath(path) ?? formatOfAdoptedPath(path);
     if (format === undefined) throw foreignIndexError(path);
     // The first part of a large import must already tell its witnesses that this is a repository.
-    await this.use(format);
+    await this.markFormat(format);
     await this.put(path, { leaf: { ...leaf, executable: false }, file });
     if (metadata instanceof Uint8Array)
       await this.write(`${path}.metadata`, inflateRawSync(metadata));
@@ -202,7 +211,7 @@ export class RepositoryEdit implements RepositoryDraft {
   }
 
   /** Marks the repository as one of a format. */
-  async use({ name }: PackageFormat): Promise<void> {
+  async markFormat({ name }: PackageFormat): Promise<void> {
     const marker = `${markerDirectory}/${name}`;
     if (this.#changes.has(this.files.inTree(marker)) || (await this.files.entry(marker))) return;
     await this.write(marker, new Uint8Array(0));
@@ -246,7 +255,7 @@ export class RepositoryEdit implements RepositoryDraft {
   }
 
   /** Has the indices of a format written, even if no entry changes. */
-  include(format: PackageFormat): void {
+  rewriteIndices(format: PackageFormat): void {
     this.#indicesOf(format);
   }
 
@@ -257,7 +266,7 @@ export class RepositoryEdit implements RepositoryDraft {
 
   /** Has the indices of a format written in another way than by `format.write`. */
   writeWith(format: PackageFormat, writer: IndexWriter): void {
-    this.include(format);
+    this.rewriteIndices(format);
     this.#writers.set(format, writer);
   }
 

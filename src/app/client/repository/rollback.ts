@@ -2,7 +2,7 @@ import { sha256Text } from "../../../core/crypto/index.ts";
 import type { IndexEntry, PackageFacts, PackageFormat } from "../../shared/packages/index.ts";
 import type { Warn } from "../changes/index.ts";
 import { warnOnce } from "../local/index.ts";
-import { readListings } from "./listings.ts";
+import { detached, readListings } from "./listings.ts";
 import type { ManagedPath } from "./managed-paths.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
@@ -48,7 +48,7 @@ export class Rollback {
     // Hashes take less memory than the texts, and so do copies of the paths, which would keep those alive.
     const current = new Map<string, string>();
     for (const [path, text] of await format.read(index, this.#edit.files))
-      if (selects(path)) current.set(Buffer.from(path).toString(), sha256Text(text));
+      if (selects(path)) current.set(detached(path), sha256Text(text));
     for (const [path, text] of await format.read(index, this.#old)) {
       if (!selects(path)) continue;
       if (current.get(path) !== sha256Text(text))
@@ -76,7 +76,7 @@ export class Rollback {
       this.#warn(`skipped, since it was taken down: ${JSON.stringify(path)}`);
       return false;
     }
-    await this.#edit.restore({ path, leaf, metadata: metadata && { leaf: metadata } });
+    await this.#edit.putPackage({ path, leaf, metadata: metadata && { leaf: metadata } });
     return true;
   }
 }

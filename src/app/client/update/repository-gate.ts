@@ -36,11 +36,11 @@ async function findMarked(
   return marked;
 }
 
-/** Throws USAGE or VERSION_EXISTS if a plan would damage a repository, or delete one without `mayEnd`. */
+/** Throws USAGE or VERSION_EXISTS if a plan would damage a repository, or end one or delist a package unless that is allowed. */
 export async function refuseRepositoryDamage(
   plan: StreamedPlan,
   remote: Remote,
-  mayEnd: boolean,
+  allowed: Readonly<Record<"mayEnd" | "mayDelist", boolean>>,
 ): Promise<void> {
   for (const directory of await findTouched(plan, remote)) {
     const prefix = directory === "" ? "" : `${directory}/`;
@@ -49,6 +49,6 @@ export async function refuseRepositoryDamage(
       if (change.path.startsWith(prefix)) changes.set(change.path.slice(prefix.length), change);
     // Imported lazily: other updates do not need the formats of packages.
     const { checkPlan } = await import("./repository-check.ts");
-    await checkPlan({ ...remote, head: await remote.head, directory }, changes, mayEnd);
+    await checkPlan({ ...remote, head: await remote.head, directory }, changes, allowed);
   }
 }

@@ -145,7 +145,10 @@ async function attemptUpdate(
       delete: options.delete === true,
     });
     if (plan.total > 0 && changes.repository === undefined)
-      await refuseRepositoryDamage(plan, run, mayEndRepository(options));
+      await refuseRepositoryDamage(plan, run, {
+        mayEnd: mayEndRepository(options),
+        mayDelist: options.delete === true,
+      });
     if (options.embargo !== undefined) await refuseTakenDownRelease(plan.changes(), run);
     else if (plan.total > 0) await warnOfWaitingRelease(run, head);
     if (options.dryRun === true) return await preview(plan, run, options);

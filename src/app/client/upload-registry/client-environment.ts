@@ -7,7 +7,7 @@ import { parseLeniently } from "../../shared/repository-layout/index.ts";
 
 /** The job's key, and settings that would send an upload elsewhere. */
 const withheld =
-  /^(SMALTI_KEY$|npm_config_(userconfig$|registry$|_auth|@.*:registry$)|YARN_NPM_AUTH_|TWINE_REPOSITORY|UV_PUBLISH_)/i;
+  /^(SMALTI_KEY$|npm_config_(userconfig$|registry$|\w*proxy$|_auth|@.*:registry$)|YARN_NPM_AUTH_|TWINE_REPOSITORY|UV_PUBLISH_)/i;
 
 const textOf = (path: string): Promise<string> => readFile(path, "utf8").catch(() => "");
 
@@ -30,6 +30,13 @@ async function refuseFixedRegistry(): Promise<void> {
     );
 }
 
+/** Debian's sh drops the variables of scopes, and many tools start through it. npm obeys `NO_PROXY` above all settings. */
+const preloadScript = (
+  scopes: object,
+): string => `Object.assign(process.env, ${JSON.stringify(scopes)});
+if (/(npm|yarn)[^/]*$/.test(process.argv[1])) process.env.NO_PROXY = process.env.no_proxy = "none.invalid";
+`;
+
 /** Returns the environment of a command, and writes npm's settings into `directory`. Throws USAGE. */
 export async function clientEnvironment(
   { url, token }: { readonly url: string; readonly token: string },
@@ -39,16 +46,25 @@ export async function clientEnvironment(
   const npmrc = join(directory, "npmrc");
   await writeFile(npmrc, `registry=${url}\n${url.replace("http:", "")}:_authToken=${token}\n`);
   const scopes = (await configuredScopes()).map((scope) => [`npm_config_${scope}:registry`, url]);
+  const preload = join(directory, "preload.cjs");
+  await writeFile(preload, preloadScript(Object.fromEntries(scopes)));
   const { no_proxy: lower, NO_PROXY: upper = lower } = process.env;
   const noProxy = [upper, "127.0.0.1"].filter(Boolean).join(",");
   return {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !withheld.test(name))),
     ...Object.fromEntries(scopes),
+    NODE_OPTIONS: `--require ${JSON.stringify(preload)} ${process.env["NODE_OPTIONS"] ?? ""}`,
+    // A project has many ways to name another registry. As their proxy, this one keeps the tools from reaching any.
+    npm_config_proxy: url,
+    npm_config_https_proxy: url,
+    npm_config_noproxy: "none.invalid",
+    npm_config_fetch_retries: "0",
+    YARN_HTTP_PROXY: url,
+    YARN_HTTPS_PROXY: url,
     SMALTI_REGISTRY: url,
     SMALTI_REGISTRY_TOKEN: token,
     NO_PROXY: noProxy,
     no_proxy: noProxy,
-    npm_config_noproxy: noProxy,
     npm_config_userconfig: npmrc,
     npm_config_registry: url,
     YARN_REGISTRY: url,

@@ -1,7 +1,6 @@
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
 import { CodedError } from "../../../core/base/index.ts";
 import type { Additions, RepositoryFiles } from "../repository/index.ts";
 import { clientEnvironment } from "./client-environment.ts";
@@ -14,7 +13,7 @@ interface UploadOptions {
   readonly directory: string;
   readonly skipExisting?: boolean | undefined;
   /** Whether the command's standard output goes to standard error. */
-  readonly keepsStdout?: boolean | undefined;
+  readonly sendsStdoutToStderr?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly warn: (message: string) => void;
 }
@@ -31,26 +30,25 @@ export async function collectUploads(
   try {
     const env = await clientEnvironment({ url: registry.url, token }, options.directory);
     await runShell(command, env, options);
-    if (!registry.wasUsed())
-      throw new CodedError(
-        "COMMAND_FAILED",
-        "the command has not used the temporary registry; nothing was added. If an option or a file of the project names another registry, remove that setting",
-      );
   } finally {
     await registry.close();
   }
-  return uploads.additions;
+  const { additions } = uploads;
+  if (additions.packages.length + (additions.amendments?.size ?? 0) > 0 || options.skipExisting)
+    return additions;
+  throw new CodedError(
+    "COMMAND_FAILED",
+    "the command has uploaded nothing; if it may have nothing new, add --skip-existing",
+  );
 }
 
 async function runShell(
   command: string,
   env: NodeJS.ProcessEnv,
-  { keepsStdout, signal }: UploadOptions,
+  { sendsStdoutToStderr, signal }: UploadOptions,
 ): Promise<void> {
-  // Debian's sh drops variables such as `npm_config_@scope:registry`.
-  const shell = existsSync("/bin/bash") ? "/bin/bash" : true;
-  const stdout = keepsStdout === true ? process.stderr.fd : "inherit";
-  const child = spawn(command, { shell, env, signal, stdio: ["inherit", stdout, "inherit"] });
+  const stdout = sendsStdoutToStderr === true ? process.stderr.fd : "inherit";
+  const child = spawn(command, { shell: true, env, signal, stdio: ["inherit", stdout, "inherit"] });
   const [code, killedBy] = await once(child, "exit");
   if (code !== 0)
     throw new CodedError(

@@ -42,9 +42,13 @@ async function readBody<T>(
 }
 
 /** Returns the body of the response. Throws NOT_FOUND, BAD_PACKAGE, VERSION_EXISTS, USAGE. */
-export async function respondToNpm(request: IncomingMessage, uploads: Uploads): Promise<object> {
+export async function respondToNpm(
+  request: IncomingMessage,
+  rawPath: string,
+  uploads: Uploads,
+): Promise<object> {
   const { method } = request;
-  const path = decodeURIComponent((request.url ?? "").replace(/\?.*/s, "")).replace(/^\/+/, "/");
+  const path = decodeURIComponent(rawPath).replace(/^\/+/, "/");
   if (method === "GET" && /^\/-\/(whoami|ping)$/.test(path)) return { username: "smalti" };
   const [, name] = packagePath.exec(path) ?? [];
   if (name !== undefined && method === "GET") return showPackage(name, request, uploads);

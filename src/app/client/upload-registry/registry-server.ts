@@ -11,13 +11,12 @@ import type { Uploads } from "./uploads.ts";
 /** A registry that is listening. */
 interface Registry {
   readonly url: string;
-  /** Whether a request had the token. */
-  wasUsed(): boolean;
   close(): Promise<void>;
 }
 
 const statusByCode: Readonly<Record<string, number>> = {
   NOT_PERMITTED: 401,
+  BLOCKED: 403,
   NOT_FOUND: 404,
   VERSION_EXISTS: 409,
 };
@@ -41,35 +40,50 @@ function refuse(response: ServerResponse, error: unknown): void {
     .end(JSON.stringify({ error: message }));
 }
 
-/** Listens on a free port of loopback. Requests without the token get 401. */
+/** Listens on a free port of loopback. Requests without the token get 401. As a proxy, it leads only to itself. */
 export async function startRegistry(
   uploads: Uploads,
   token: string,
   warn: (message: string) => void,
 ): Promise<Registry> {
-  let wasUsed = false;
+  const server = createServer({ requestTimeout: 0 });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const own = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const blocked = (host: string): CodedError => {
+    const message = `blocked a request to ${JSON.stringify(host)}; if the project names that registry in a package.json, .npmrc or .yarnrc.yml, remove the setting`;
+    warn(message);
+    return new CodedError("BLOCKED", message);
+  };
   const respond = async (request: IncomingMessage): Promise<object> => {
+    const { host, pathname } = new URL((request.url ?? "").replace(/^\/+/, "/"), `http://${own}`);
+    if (host !== own) throw blocked(host);
     if (!hasToken(request, token))
       throw new CodedError("NOT_PERMITTED", "this registry accepts only the token of its run");
-    wasUsed = true;
     const isForm = /^multipart\/form-data/i.test(request.headers["content-type"] ?? "");
-    return isForm ? receivePython(request, uploads) : respondToNpm(request, uploads);
+    return (
+      isForm ? receivePython(request, uploads) : respondToNpm(request, pathname, uploads)
+    ).catch((error: unknown) => {
+      // Some tools show no reason.
+      if (request.method !== "GET") warn(`refused an upload: ${messageOf(error)}`);
+      throw error;
+    });
   };
-  const server = createServer({ requestTimeout: 0 }, (request, response) => {
+  server.on("request", (request, response) => {
     respond(request).then(
       (body) =>
         response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(body)),
-      (error: unknown) => {
-        // Some tools show no reason.
-        if (request.method !== "GET" && wasUsed) warn(`refused an upload: ${messageOf(error)}`);
-        refuse(response, error);
-      },
+      (error: unknown) => refuse(response, error),
     );
   });
-  await once(server.listen(0, "127.0.0.1"), "listening");
+  server.on("connect", ({ url: host = "" }, socket) => {
+    socket.on("error", () => undefined);
+    if (host === own) {
+      socket.write("HTTP/1.1 200 OK\r\n\r\n");
+      server.emit("connection", socket);
+    } else socket.end(`HTTP/1.1 403 ${codeOf(blocked(host))}\r\n\r\n`, () => socket.destroy());
+  });
   return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
-    wasUsed: () => wasUsed,
+    url: `http://${own}/`,
     close: async () => {
       const closed = once(server.close(), "close");
       server.closeAllConnections();

@@ -26,6 +26,7 @@ export class Uploads {
   readonly skipsExisting: boolean;
   readonly #repository: RepositoryFiles;
   readonly #directory: string;
+  readonly #warn: (message: string) => void;
   /** Bound: the uploads of one command. */
   readonly #packages: LocalPackage[] = [];
   /** By the name of an npm package. Bound: the same. */
@@ -33,10 +34,15 @@ export class Uploads {
 
   constructor(
     repository: RepositoryFiles,
-    options: { readonly directory: string; readonly skipExisting?: boolean | undefined },
+    options: {
+      readonly directory: string;
+      readonly skipExisting?: boolean | undefined;
+      readonly warn: (message: string) => void;
+    },
   ) {
     this.skipsExisting = options.skipExisting === true;
     this.#repository = repository;
+    this.#warn = options.warn;
     this.#directory = options.directory;
   }
 
@@ -69,6 +75,7 @@ export class Uploads {
     });
     const isNew = (await this.#repository.entry(found.path)) === undefined;
     this.#packages.push(found);
+    this.#warn(`received ${found.path}`);
     return isNew;
   }
 

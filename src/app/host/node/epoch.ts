@@ -46,7 +46,7 @@ export type Epoch = EpochContext & {
 
 /** The group and epoch in which a host continues, and what it recovered for it. */
 interface RecoveredEpoch extends Pick<OpenedEpochStore, "store" | "position"> {
-  readonly recovery: HostRecovery;
+  readonly recovery: HostRecovery & { readonly isIntact: boolean };
   /** This host's index among the writers, if it takes part. */
   readonly self: Author | undefined;
   readonly contested: readonly PublicKey[] | undefined;
@@ -160,7 +160,7 @@ export async function openEpoch(
   }
   await registers.enter(
     { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
-    { self, isIntact: recovery.maySign },
+    { self, isIntact: recovery.isIntact },
   );
   // After the last step that can fail: gossip sets a reader to work, and only an assembled epoch can be stopped.
   const { content, heads, follow } = storage;

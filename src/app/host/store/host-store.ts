@@ -333,7 +333,7 @@ export class HostStore {
        */
       readonly isAway?: boolean;
     },
-  ): Promise<HostRecovery> {
+  ): Promise<HostRecovery & { readonly isIntact: boolean }> {
     this.#isWriter = options.self !== undefined;
     this.#isInactiveWriter = options.isAway === true;
     this.#mayHaveSignedMore = options.hasSignedElsewhere === true;
@@ -369,15 +369,16 @@ export class HostStore {
       this.#hasFailureMarker &&
       network.writers.length > 1 &&
       network.consensus.toleratesFailedWrites?.(state) !== true;
-    const maySign =
+    // A failed write loses nothing that was synced, and so nothing that was acknowledged.
+    const isIntact =
       (options.isGuardIntact || transition === "enters") &&
       (options.hasSignedElsewhere !== true || transition === "returns") &&
-      !mustQueryPeers &&
       (options.self === undefined ||
         network.consensus.isVouchedFor(records, {
           guard: this.#guard.signedUpTo,
           self: options.self,
         }));
+    const maySign = isIntact && !mustQueryPeers;
     this.#mayHaveSignedMore = !maySign;
     return {
       records,
@@ -387,6 +388,7 @@ export class HostStore {
       certified: lastCertified(this.state),
       guard: this.#guard,
       maySign,
+      isIntact,
     };
   }
 

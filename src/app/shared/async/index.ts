@@ -3,7 +3,7 @@
  *
  * - Concurrency: `Limiter` (read it first), `FairLimiter`, `LeastServedLimiter`, `FairQueue`, `forEachConcurrent`.
  * - `readAhead` keeps a download running while its consumer works.
- * - Sharing the event loop: `runInSlices`, `YieldingQueue`, and `FairScheduler` among HTTP clients.
+ * - Sharing the event loop: `runInSlices`, `yieldIfDue`, `YieldingQueue`, and `FairScheduler` among HTTP clients.
  * - Budgets for each client or publisher: `Quota`, `RecentActions`.
  * - `Notifier` wakes long polls. `Supervisor` starts services in order, and stops them in reverse.
  */
@@ -21,4 +21,5 @@ export { type ReadAheadQueue, readAhead } from "./read-ahead.ts";
 export { RecentActions } from "./recent-actions.ts";
 export { runInSlices } from "./run-in-slices.ts";
 export { every, type Service, Supervisor } from "./supervisor.ts";
+export { yieldIfDue } from "./yield-if-due.ts";
 export { YieldingQueue } from "./yielding-queue.ts";

@@ -80,7 +80,7 @@ async function writeSuite(
   for (const path of expectedIndices(suite, edits.keys())) {
     if (files.has(path) && !edits.has(path)) continue;
     const [index, plain] = [`dists/${name}/${path}`, path.slice(0, -".gz".length)];
-    const { bytes, open } = (await openTable(index, suite, draft)).apply(
+    const { bytes, open } = await (await openTable(index, suite, draft)).apply(
       edits.get(path) ?? new Map(),
     );
     const [digest, sum] = [sha256(bytes), `${open.digest} ${open.size}`];

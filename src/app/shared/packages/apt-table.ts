@@ -50,7 +50,7 @@ export class AptTable {
   }
 
   /** Returns the index after an edit. */
-  apply(edit: IndexEdit): PackedIndex {
+  async apply(edit: IndexEdit): Promise<PackedIndex> {
     const { edits, removals } = this.#byMember(edit);
     const last = Math.max(0, this.#file.length - 1);
     for (let i = 0; i <= last; i++) {
@@ -58,7 +58,7 @@ export class AptTable {
       const old = this.#file.length === 0 ? [] : this.#entriesAt(i);
       const kept = old.filter(([path]) => !removals.has(path));
       for (const entry of applyEdit(kept, edits.get(i) ?? new Map(), keyOf))
-        this.#file.append(...entry);
+        await this.#file.append(...entry);
     }
     return this.#file.finish();
   }

@@ -37,7 +37,7 @@ async function readTar(
     zstd: false,
     onwarn: (_, fault) => demand(false, `its archive is cut off or damaged (${fault})`),
     onReadEntry(entry) {
-      const name = entry.path.replace(/^(\.\/)+/, "");
+      const { path: name } = entry;
       const isFile = /^(Old|Contiguous)?File$/.test(entry.type);
       budget.onEntry(entry.path);
       if (isFile) names.push(name);
@@ -99,20 +99,20 @@ export async function readControlArchive(
 ): Promise<Buffer | undefined> {
   demand(size <= controlBytesMax, "its control archive is too large");
   const pieces = unpack(name.slice("control.tar".length), await readRange(file, offset, size));
-  return (await readTar(pieces, /^control$/, new ReadBudget(size, controlBytesMax))).content;
+  return (await readTar(pieces, /^(\.\/+)*control$/, new ReadBudget(size, controlBytesMax)))
+    .content;
 }
 
 /** Reads the directory of a zip file, and the only member that matches. */
-export async function readZipMember(
-  { file, size }: PackageFile,
-  wanted: RegExp,
-): Promise<Buffer | undefined> {
+export async function readZip({ file, size }: PackageFile, wanted: RegExp): Promise<Members> {
+  const names: string[] = [];
   const budget = new ReadBudget(size);
   const zip = await (await import("yauzl")).default.openPromise(file, { autoClose: false });
   let content: Buffer | undefined;
   try {
     for await (const member of zip.eachEntry()) {
       budget.onEntry(member.fileName);
+      names.push(member.fileName);
       if (!wanted.test(member.fileName)) continue;
       demand(
         content === undefined && member.uncompressedSize <= metadataBytesMax,
@@ -124,5 +124,5 @@ export async function readZipMember(
   } finally {
     zip.close();
   }
-  return content;
+  return { names, content };
 }

@@ -3,13 +3,15 @@
 
 import { createHash } from "node:crypto";
 import { crc32, gunzipSync } from "node:zlib";
-import { deflateSync } from "fflate";
+import { Deflate, deflateSync } from "fflate";
+import { yieldIfDue } from "../async/index.ts";
 import { foreignIndexError } from "./package-format.ts";
 
 /** A header without a time, with the extra field `sm` of four bytes: the length of the member. */
 const header = Buffer.from("1f8b08040000000000ff0800736d0400", "hex");
 /** A member ends after this many entries on average, or at this many characters. */
 const block = { entries: 128, characters: 1 << 20 };
+const deflatedAtOnceMax = 4 * block.characters;
 const memberBytesMax = 64 * 1024 * 1024;
 /** A header, a length and a trailer. */
 const memberBytesMin = header.length + 12;
@@ -21,8 +23,23 @@ export interface PackedIndex {
 }
 
 /** zlib's output differs between its builds, and that of fflate does not. */
-function compress(text: Buffer): Buffer {
-  const member = Buffer.concat([header, Buffer.alloc(4), deflateSync(text), Buffer.alloc(8)]);
+async function deflate(text: Buffer): Promise<readonly Uint8Array[]> {
+  await yieldIfDue();
+  if (text.length <= deflatedAtOnceMax) return [deflateSync(text)];
+  const pieces: Uint8Array[] = [];
+  const stream = new Deflate((piece) => pieces.push(piece));
+  for (let at = 0; at < text.length; at += block.characters, await yieldIfDue())
+    stream.push(text.subarray(at, at + block.characters), at + block.characters >= text.length);
+  return pieces;
+}
+
+async function compress(text: Buffer): Promise<Buffer> {
+  const member = Buffer.concat([
+    header,
+    Buffer.alloc(4),
+    ...(await deflate(text)),
+    Buffer.alloc(8),
+  ]);
   member.writeUInt32LE(member.length, header.length);
   member.writeUInt32LE(crc32(text), member.length - 8);
   member.writeUInt32LE(text.length, member.length - 4);
@@ -85,9 +102,9 @@ export class BlockGzip {
     }
   }
 
-  append(path: string, entry: string): void {
+  async append(path: string, entry: string): Promise<void> {
     this.#pending += entry;
-    if (endsMember(path) || this.#pending.length >= block.characters) this.#flush();
+    if (endsMember(path) || this.#pending.length >= block.characters) await this.#flush();
   }
 
   /** Appends an old member without reading it. Returns false, and does nothing, unless a member has just ended. */
@@ -96,23 +113,27 @@ export class BlockGzip {
     return this.#pending === "" && member !== undefined && this.#members.push(member) > 0;
   }
 
-  #flush(): void {
+  async #flush(): Promise<void> {
+    await yieldIfDue();
     const text = Buffer.from(this.#pending);
     this.#pending = "";
-    this.#members.push(this.#recent.find((one) => one.text.equals(text))?.member ?? compress(text));
+    this.#members.push(
+      this.#recent.find((one) => one.text.equals(text))?.member ?? (await compress(text)),
+    );
   }
 
   /** Returns the new version, with a text before and after its entries. */
-  finish(head = "", tail = ""): PackedIndex {
+  async finish(head = "", tail = ""): Promise<PackedIndex> {
     this.#pending += tail;
-    if (this.#pending !== "" || this.#members.length === 0) this.#flush();
-    if (head !== "") this.#members.unshift(compress(Buffer.from(head)));
+    if (this.#pending !== "" || this.#members.length === 0) await this.#flush();
+    if (head !== "") this.#members.unshift(await compress(Buffer.from(head)));
     const hash = createHash("sha256");
     let size = 0;
     for (const member of this.#members) {
       const text = this.#inflate(member);
       hash.update(text);
       size += text.length;
+      await yieldIfDue();
     }
     return { bytes: Buffer.concat(this.#members), open: { digest: hash.digest("hex"), size } };
   }

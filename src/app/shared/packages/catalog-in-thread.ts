@@ -3,7 +3,7 @@ import { Worker } from "node:worker_threads";
 import type { Catalog, CatalogSource } from "./catalog.ts";
 
 /** Any publisher can write a file where an index belongs. */
-const budget = { ms: 60_000, heapMb: 768 };
+const budget = { ms: 30_000, heapMb: 768 };
 
 /** Reads indices in a thread of their own. One that is invalid gives `undefined`; all do if they exceed the budget. */
 export async function catalogInThread(
@@ -20,6 +20,6 @@ export async function catalogInThread(
   } catch {
     return sources.map(() => undefined);
   } finally {
-    await worker.on("error", () => undefined).terminate();
+    void worker.on("error", () => undefined).terminate();
   }
 }

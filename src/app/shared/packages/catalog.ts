@@ -41,12 +41,19 @@ function* entriesOf(
 ): Generator<ListedEntry> {
   const content = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const directory = index.replace(/\/index\.json$/, "");
-  if (name === "apt") yield* new AptTable(new BlockGzip(index, content)).entries();
-  if (name === "npm") yield* npmEntries(directory, JSON.parse(content.toString()));
-  const page = name === "python" && tryReadPage("json", content.toString());
-  if (page) yield* pythonEntries(directory.slice("simple/".length), page);
-  for (const text of name === "rpm" ? new BlockGzip(index, content).entries("</package>\n") : [])
-    yield [/<location href="([^"]+)"/.exec(text)?.[1] ?? "", text];
+  switch (name) {
+    case "apt":
+      return yield* new AptTable(new BlockGzip(index, content)).entries();
+    case "npm":
+      return yield* npmEntries(directory, JSON.parse(content.toString()));
+    case "python": {
+      const page = tryReadPage("json", content.toString());
+      return yield* page ? pythonEntries(directory.slice("simple/".length), page) : [];
+    }
+    case "rpm":
+      for (const text of new BlockGzip(index, content).entries("</package>\n"))
+        yield [/<location href="([^"]+)"/.exec(text)?.[1] ?? "", text];
+  }
 }
 
 /** Positive for what clients prefer to a higher version. */

@@ -114,4 +114,4 @@ export const fileVersion = (version: string): string =>
   version.replace(/^\d+:/, "").replaceAll(":", "+");
 
 /** Versions as dpkg takes them: a colon needs an epoch. */
-export const versionPattern: RegExp = /^(\d{1,10}:\d[A-Za-z0-9.+~:-]*|\d[A-Za-z0-9.+~-]*)$/;
+export const versionPattern: RegExp = /^(\d{1,9}:\d[A-Za-z0-9.+~:-]*|\d[A-Za-z0-9.+~-]*)(?<!-)$/;

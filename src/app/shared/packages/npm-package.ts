@@ -59,10 +59,19 @@ function respelledFields(json: Json): Json {
   const maps = ["dependencies", "optionalDependencies", "peerDependencies", "devDependencies"];
   const { deprecated } = json;
   return {
-    ...Object.fromEntries([...maps, "engines", "scripts"].map((key) => [key, textsOf(json[key])])),
+    ...Object.fromEntries([...maps, "engines"].map((key) => [key, textsOf(json[key])])),
     ...Object.fromEntries(["os", "cpu", "libc"].map((key) => [key, listOf(json[key])])),
     deprecated: typeof deprecated === "string" ? deprecated : undefined,
   };
+}
+
+/** `npm publish` gives a native addon this script, and Yarn relies on that. */
+function scriptsOf(json: Json, files: readonly string[]): Json | undefined {
+  const own = textsOf(json["scripts"]);
+  const isAddon = files.includes("binding.gyp") && json["gypfile"] !== false;
+  return isAddon && !own?.["install"] && !own?.["preinstall"]
+    ? { ...own, install: "node-gyp rebuild" }
+    : own;
 }
 
 async function hashesOf(file: string): Promise<Json> {
@@ -74,7 +83,8 @@ async function hashesOf(file: string): Promise<Json> {
 
 /** Returns the path of an npm package, and its entry; `undefined` for a tarball without `package.json`. */
 export async function inspectNpm(file: PackageFile): Promise<InspectedPackage | undefined> {
-  const { names, content } = await readTarball(file, /^[^/]+\/package\.json$/);
+  // npm drops the first component of each path, whatever it is, and the last member at a path wins.
+  const { names, content } = await readTarball(file, /^[^/]*\/+(\.\/+)*package\.json$/);
   if (content === undefined) return undefined;
   demand(content.length <= manifestMax.bytes, "its package.json is longer than 1 MiB");
   demand(
@@ -89,10 +99,8 @@ export async function inspectNpm(file: PackageFile): Promise<InspectedPackage | 
   const name = validField("name", json["name"], /^(@[a-z0-9~_-][\w.~-]*\/)?(?!-$)[\w~-][\w.~-]*$/i);
   const version = validVersion(validField("version", json["version"], /^[\w.+-]+$/), true);
   demand(version !== null, "its version is no semantic version");
-  const files = names.map((path) => path.slice(path.indexOf("/") + 1));
-  const { scripts } = json;
-  const hasScript =
-    isObject(scripts) && ["preinstall", "install", "postinstall"].some((one) => scripts[one]);
+  const files = names.map((path) => path.replace(/^[^/]*\/+(\.\/+)*/, ""));
+  const scripts = scriptsOf(json, files);
   const path = tarballPath(name, version);
   const manifest = {
     dist: { tarball: `./-/${posix.basename(path)}`, ...(await hashesOf(file.file)) },
@@ -101,8 +109,9 @@ export async function inspectNpm(file: PackageFile): Promise<InspectedPackage | 
     version,
     bin: commandsOf(name, json, files),
     bundleDependencies: json["bundleDependencies"] ?? json["bundledDependencies"],
+    scripts,
     hasInstallScript:
-      hasScript || (files.includes("binding.gyp") && json["gypfile"] !== false) || undefined,
+      ["preinstall", "install", "postinstall"].some((one) => scripts?.[one]) || undefined,
     _hasShrinkwrap: files.includes("npm-shrinkwrap.json"),
   };
   const tag = isObject(json["publishConfig"]) ? json["publishConfig"]["tag"] : undefined;

@@ -4,7 +4,7 @@ import { deflateRawSync } from "node:zlib";
 import { sha256 } from "../../../core/crypto/index.ts";
 import type { ProjectFile } from "../import/index.ts";
 import { canonicalVersion, normaliseName, versionOf } from "../import/index.ts";
-import { readTarball, readZipMember } from "./archives.ts";
+import { readTarball, readZip } from "./archives.ts";
 import { demand, type InspectedPackage, type PackageFile, validField } from "./package-format.ts";
 
 const wheelName = /^[\w.]+-[\w.!+]+(-\d[\w.]*)?(-[\w.]+){3}\.whl$/;
@@ -64,10 +64,9 @@ export function pythonEntry(file: Partial<PythonEntry>): string {
 /** Returns the path of a Python package, and its entry; `undefined` for an archive without `PKG-INFO`. */
 export async function inspectPython(file: PackageFile): Promise<InspectedPackage | undefined> {
   const isWheel = file.name.endsWith(".whl");
-  const wanted = isWheel ? /^[^/]+\.dist-info\/METADATA$/ : /^[^/]+\/PKG-INFO$/;
-  const metadata = file.name.endsWith(".tar.gz")
-    ? (await readTarball(file, wanted)).content
-    : await readZipMember(file, wanted);
+  const wanted = isWheel ? /^[^/]+\.dist-info\/METADATA$/ : /^(\.\/)?(?!\.\/)[^/]+\/PKG-INFO$/;
+  const read = file.name.endsWith(".tar.gz") ? readTarball : readZip;
+  const { names, content: metadata } = await read(file, wanted);
   if (metadata === undefined && !isWheel) return undefined;
   demand(metadata !== undefined, "it has no METADATA");
   const filename = validField("file name", file.name, isWheel ? wheelName : /^[\w.!+-]+$/);
@@ -79,6 +78,10 @@ export async function inspectPython(file: PackageFile): Promise<InspectedPackage
     normaliseName(filename).startsWith(`${name}-`) &&
     canonicalVersion(versionOf(filename, name)) === canonicalVersion(version);
   demand(isNamed, `its file name must name ${name} ${version}, as its metadata does`);
+  const isDescription = (path: string): boolean =>
+    /^[^/]+\.dist-info\/WHEEL$/.test(path) && normaliseName(path).startsWith(`${name}-`);
+  // pip would fail on it, and not try an older version.
+  demand(!isWheel || names.some(isDescription), `it has no .dist-info/WHEEL of ${name}`);
   const text = pythonEntry({
     filename,
     hashes: { sha256: file.digest },

@@ -85,20 +85,23 @@ function repomdText(
   return `${declaration}<repomd xmlns="${namespace}/repo">\n<revision>${timeS}</revision>\n${tagOf(further ? 2 : 1)}\n${[...data, ...(further ?? [])].join("")}</repomd>\n`;
 }
 
-function rewriteLists(old: Lists, edit: IndexEdit): readonly (readonly [string, PackedIndex])[] {
+async function rewriteLists(
+  old: Lists,
+  edit: IndexEdit,
+): Promise<readonly (readonly [string, PackedIndex])[]> {
   let count = 0;
   for (const [path, text] of applyEdit(entriesOf(old), edit)) {
     const [primary = "", files = ""] = text.split("\0");
-    old.primary.append(path, primary);
-    old.filelists.append(path, files);
+    await old.primary.append(path, primary);
+    await old.filelists.append(path, files);
     count++;
   }
   return Object.entries({
-    primary: old.primary.finish(
+    primary: await old.primary.finish(
       `${declaration}<metadata xmlns="${namespace}/common" xmlns:rpm="${namespace}/rpm" packages="${count}">\n`,
       "</metadata>\n",
     ),
-    filelists: old.filelists.finish(
+    filelists: await old.filelists.finish(
       `${declaration}<filelists xmlns="${namespace}/filelists" packages="${count}">\n`,
       "</filelists>\n",
     ),
@@ -114,7 +117,7 @@ export async function writeRepodata(
   const edit = edits.get(entryPoint) ?? (replaced && new Map());
   if (edit === undefined) return recordVersions("repodata/superseded", [], draft);
   const old = await openLists(draft);
-  const lists = rewriteLists(old, edit);
+  const lists = await rewriteLists(old, edit);
   const isSame = !replaced && lists.every(([, { open }]) => old.repomd.includes(open.digest));
   const hashed = isSame ? [] : lists.map((list) => pathOf(...list));
   await recordVersions("repodata/superseded", hashed, draft);

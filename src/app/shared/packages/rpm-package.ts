@@ -60,14 +60,19 @@ const scriptFlags = 0x6e0;
 const ghostFlag = 0x40;
 /** dnf resolves dependencies on these files without `filelists.xml`. */
 const primaryFile = /^\/etc\/|bin\/|^\/usr\/lib\/sendmail$/;
-/** The attributes and texts of one package, bytes. */
-const xmlBytesMax = 48 * 1024 * 1024;
+/** The attributes and texts of one package: in bytes, and as a multiple of its header. Each path repeats its directory. */
+const xmlMax = { bytes: 48 * 1024 * 1024, factor: 16 };
 
 type Attributes = Readonly<Record<string, string | number | undefined>>;
 
 /** Writes the elements of one package, within one limit. */
 class XmlWriter {
+  readonly #bytesMax: number;
   #bytes = 0;
+
+  constructor({ start, end }: RpmHeader) {
+    this.#bytesMax = Math.min(xmlMax.bytes, xmlMax.factor * (end - start));
+  }
 
   /** XML cannot express most control characters, and one would make the whole index unreadable. */
   #escape(text: string): string {
@@ -76,7 +81,7 @@ class XmlWriter {
       .replace(/(?![\t\n\r])[\p{Cc}\uFFFE\uFFFF]/gu, "\uFFFD")
       .replace(/[&<>"\r]/g, (one) => `&#${one.charCodeAt(0)};`);
     this.#bytes += Buffer.byteLength(escaped) + 20;
-    demand(this.#bytes <= xmlBytesMax, "its paths and dependencies take more than 48 MiB");
+    demand(this.#bytes <= this.#bytesMax, "its paths and dependencies are too long for an index");
     return escaped;
   }
 
@@ -142,7 +147,7 @@ function architectureOf(header: RpmHeader): string {
 /** Returns the path of an RPM package. Its text has the entries of both indices, with NUL between them. */
 export async function inspectRpm(file: PackageFile): Promise<InspectedPackage> {
   const { header, archiveBytes } = await readRpm(file);
-  const xml = new XmlWriter();
+  const xml = new XmlWriter(header);
   const { element } = xml;
   const text = (tag: keyof typeof tags): string | undefined => header.texts(tags[tag])[0];
   const number = (tag: keyof typeof tags): number | undefined => header.numbers(tags[tag])[0];

@@ -1,4 +1,4 @@
-import { keyFileName, markerDirectory } from "./layout.ts";
+import { keyFileName, markerDirectory, removedDirectory } from "./layout.ts";
 
 /** The commands with which the users of one client install from a repository. */
 export interface ClientUsage {
@@ -10,12 +10,17 @@ export interface ClientUsage {
   readonly note?: string;
 }
 
-/** A repository, as its users reach it. */
-export interface UsagePlace {
-  readonly url: string;
-  readonly tree: string;
-  /** Returns the names in a directory of it; none if that is absent or large. */
+/** Reads a repository. */
+export interface RepositoryReader {
+  /** Returns the names in a directory; none if it is absent or large. */
   readonly list: (path: string) => Promise<readonly string[]>;
+  /** Returns the last characters of a file, at least eight; empty if it is absent. */
+  readonly tail: (path: string) => Promise<string>;
+}
+
+/** A repository, as its users reach it. */
+export interface UsagePlace extends RepositoryReader {
+  readonly url: string;
   /** Whether npm and pip must take nothing from elsewhere, as with a mirror or a waiting period. */
   readonly isSelfContained?: boolean;
   /** Default: `stable`, or else the first. */
@@ -32,16 +37,30 @@ export async function describeUsage(given: UsagePlace): Promise<readonly ClientU
   const url = given.url.replace(/[^\w:/.@%+~[\]-]/gu, (one) =>
     Buffer.from(one).toString("hex").replace(/../g, "%$&"),
   );
-  const place = { ...given, url, tree: `smalti-${given.tree.replace(/[^\w.-]/g, "_")}` };
+  const id = `smalti-${url
+    .replace(/^\w+:\/\//, "")
+    .replace(/[^\w.-]+/g, "-")
+    .slice(-200)}`;
   const usage: ClientUsage[] = [];
-  for (const [format, describe] of Object.entries({ apt, rpm, npm, python }))
-    if (formats.includes(format)) usage.push({ format, ...(await describe(place)) });
+  for (const [format, describe] of clients)
+    if (formats.includes(format))
+      usage.push({ format, ...(await describe({ ...given, url, id })) });
   return usage;
 }
 
 type Commands = Omit<ClientUsage, "format">;
+/** `id` names the files of a client's settings. No other repository has the same. */
+type Place = UsagePlace & { readonly id: string };
 
-async function apt({ url, tree: id, list, suite: wanted }: UsagePlace): Promise<Commands> {
+const clients = [
+  ["apt", apt],
+  ["rpm", rpm],
+  ["npm", npm],
+  ["python", pip],
+  ["python", uv],
+] as const;
+
+async function apt({ url, id, list, suite: wanted }: Place): Promise<Commands> {
   const suites = (await list("dists")).filter(isAptName);
   const suite =
     [wanted, "stable"].find((one) => one && suites.includes(one)) ?? suites[0] ?? "stable";
@@ -62,51 +81,83 @@ async function apt({ url, tree: id, list, suite: wanted }: UsagePlace): Promise<
   };
 }
 
-const rpm = ({ url, tree: id }: UsagePlace): Commands => ({
-  client: "dnf",
-  lines: [
-    `printf '%s\\n' '[${id}]' 'name=${id}' 'baseurl=${url}' repo_gpgcheck=1 gpgcheck=0 'gpgkey=${url}/repodata/${keyFileName}' >/etc/yum.repos.d/${id}.repo`,
-  ],
-  signedIndex: "repodata/repomd.xml",
-});
+function rpm({ url, id }: Place): Commands {
+  return {
+    client: "dnf",
+    lines: [
+      `printf '%s\\n' '[${id}]' 'name=${id}' 'baseurl=${url}' repo_gpgcheck=1 gpgcheck=0 'gpgkey=${url}/repodata/${keyFileName}' >/etc/yum.repos.d/${id}.repo`,
+    ],
+    signedIndex: "repodata/repomd.xml",
+  };
+}
 
-/** Returns the scopes of the npm packages, or none if some package has no scope. */
-async function onlyScopes({ list }: UsagePlace): Promise<readonly string[]> {
-  const names = await list("");
-  for (const name of names.filter((one) => !/^[@.]/.test(one)))
-    if ((await list(name)).includes("-")) return [];
-  const scopes = names.filter((name) => /^@[\w.~-]+$/.test(name));
-  return scopes.length <= 8 ? scopes : [];
+/** Whether a publisher has added a package in an npm scope. An imported packument ends with its times. */
+export async function isOwnScope(
+  scope: string,
+  { list, tail }: RepositoryReader,
+): Promise<boolean> {
+  for (const name of (await list(scope)).slice(0, 16))
+    if (/(?<!Z"\})\}$/.test(await tail(`${scope}/${name}/index.json`))) return true;
+  return false;
+}
+
+/** Returns the scopes of the npm packages, if these are the repository's own, and cover all names that it ever had. */
+async function onlyScopes(place: Place): Promise<readonly string[]> {
+  const [present, removed] = [await place.list(""), await place.list(removedDirectory)];
+  for (const path of [...present, ...removed.map((name) => `${removedDirectory}/${name}`)])
+    if (!/(^|\/)@/.test(path) && (await place.list(path)).includes("-")) return [];
+  const scopes = [...new Set([...present, ...removed])].filter((name) => /^@[\w.~-]+$/.test(name));
+  for (const scope of scopes) if (scopes.length > 8 || !(await isOwnScope(scope, place))) return [];
+  return scopes;
 }
 
 /** The address at which a host serves its own names, and sends clients to their usual registry for all others. */
 const orElse = (url: string, usual: string): string =>
-  `${url}/.or/$(${usual} | sed -E 's#://(.*@)?#/#')/.get/`;
+  `"${url}/.or$(${usual} | sed -E 's#^([a-z]+)://(.*@)?#/\\1/#; s#/+$##')/.get/"`;
 
 /** The setting stays in the project, so that no later command asks a public registry for these names. */
-async function npm(place: UsagePlace): Promise<Commands> {
+async function npm(place: Place): Promise<Commands> {
   const { url, isSelfContained } = place;
   const client = "npm or pnpm";
-  if (isSelfContained) return { client, lines: [`npm install --registry '${url}/' PACKAGE`] };
-  const scoped = (await onlyScopes(place)).map((scope) => `'${scope}:registry=${url}/'`);
   const save = (settings: string): string =>
     `printf '\\n%s\\n' ${settings} >>"$(npm prefix)/.npmrc"`;
+  const scoped = (isSelfContained ? [] : await onlyScopes(place)).map(
+    (scope) => `'${scope}:registry=${url}/'`,
+  );
   if (scoped.length > 0) return { client, lines: [save(scoped.join(" ")), "npm install PACKAGE"] };
   const lines = [
-    `registry="${orElse(url, "npm config get registry")}"`,
-    save('"registry=$registry" replace-registry-host=never'),
+    `registry=${isSelfContained ? `'${url}/'` : orElse(url, "npm config get registry")}`,
+    save(`"registry=$registry"${isSelfContained ? "" : " replace-registry-host=never"}`),
     // A variable of the environment would override the file.
     'npm install --registry "$registry" PACKAGE',
   ];
   return { client, lines };
 }
 
-/** With `--extra-index-url`, a stranger's higher version of the same name would win. */
-function python({ url, isSelfContained }: UsagePlace): Commands {
-  const usual = "pip config list | grep -m1 '\\.index-url=' | cut -d\\' -f2";
-  const index = isSelfContained ? `'${url}/simple/'` : `"${orElse(`${url}/simple`, usual)}"`;
+/** pip takes the highest version in any index, so the command replaces further indices too. */
+function pip({ url, isSelfContained }: Place): Commands {
+  const configured =
+    "pip config list | grep -E '^(global|install).index-url' | tail -1 | cut -d\\' -f2";
+  const index = isSelfContained
+    ? [`index='${url}/simple/'`]
+    : [
+        `usual=\${PIP_INDEX_URL:-$(${configured})}`,
+        `index=${orElse(`${url}/simple`, 'echo "$usual"')}`,
+      ];
   // pip ignores a remote index without TLS unless it is named like this.
   const host = /^http:\/\/(?!127\.|localhost[:/])([^/]+)/.exec(url)?.[1];
   const trusted = host === undefined ? "" : ` --trusted-host '${host}'`;
-  return { client: "pip or uv", lines: [`pip install --index-url ${index}${trusted} PACKAGE`] };
+  return {
+    client: "pip",
+    lines: [
+      ...index,
+      `PIP_EXTRA_INDEX_URL="$index" pip install --index-url "$index"${trusted} PACKAGE`,
+    ],
+  };
+}
+
+/** uv takes each name from the first index that has it. */
+function uv({ url, isSelfContained }: Place): Commands {
+  const others = isSelfContained ? ` --default-index '${url}/simple/'` : "";
+  return { client: "uv", lines: [`uv pip install --index '${url}/simple/'${others} PACKAGE`] };
 }

@@ -39,6 +39,8 @@ import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-locati
 import { findWithdrawn } from "./withdrawn-versions.ts";
 import { refuseIfWithheld, sendNotices } from "./withheld.ts";
 
+/** Pages whose indices are known go on while others wait for theirs. */
+const packagePagesMax = 16;
 const readOnlyMessage =
   "trees support only GET and HEAD. To upload packages with your own tool, run it like this: smalti add TREE --run 'npm publish'";
 
@@ -51,7 +53,7 @@ export function treeRoutes(
   const responses = new BoundedMap<string, FileResponse>(responsesMax, "all");
   const listings = new Listings();
   const pieces = new PieceHashes();
-  const [pages, packagePages] = [new FairLimiter(1), new FairLimiter(1)];
+  const [pages, packagePages] = [new FairLimiter(1), new FairLimiter(packagePagesMax)];
   const catalogs = new Catalogs();
   const hot = new HotFiles(server, currentHost);
   let cachedFor: TreeHost | undefined;
@@ -83,6 +85,12 @@ export function treeRoutes(
   server.addHook("onRequest", async (request, reply) => {
     if (request.method === "GET" || request.method === "HEAD" || request.url.startsWith(apiPrefix))
       return;
+    const [rawPath = ""] = request.url.split("?");
+    const isAudit =
+      /^[\w./:@+~[\]-]*\/\.get\/-\/npm\/v1\/security\/[\w/]+$/.test(rawPath) &&
+      currentHost().fetchNode === undefined;
+    if (isAudit && (await tryRedirectToRegistry({ host: currentHost(), request, reply, rawPath })))
+      return reply;
     // npm shows only the field `error`.
     return reply
       .code(405)

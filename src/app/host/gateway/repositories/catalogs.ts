@@ -1,6 +1,6 @@
 import { LRUCache } from "lru-cache";
 import type { Steps } from "../../../../core/base/index.ts";
-import { runInSlices } from "../../../shared/async/index.ts";
+import { FairLimiter, runInSlices } from "../../../shared/async/index.ts";
 import type { Catalog } from "../../../shared/packages/index.ts";
 import type { FormatName } from "../../../shared/repository-layout/index.ts";
 import type { File } from "../files/file-headers.ts";
@@ -27,7 +27,14 @@ export interface Overview {
   readonly isPartial: boolean;
 }
 
-const pageMax = { tables: 512, indexBytes: 2 ** 26, names: 250_000, cachedCharacters: 2 ** 27 };
+const pageMax = {
+  tables: 512,
+  indexBytes: 2 ** 26,
+  jsonBytes: 2 ** 23,
+  names: 250_000,
+  cachedCharacters: 2 ** 27,
+};
+const retryMs = 600_000;
 const unreadable: Catalog = { packages: new Map(), isImported: false, characters: 0 };
 
 /** The index of one name, for npm and for pip. */
@@ -38,7 +45,8 @@ export function indicesOfName(repository: ServedRepository, name: string): reado
   ] as const;
   return all.flatMap(([format, index]) => {
     const file = repository.uses(format) && repository.file(index);
-    return file ? { format, index, file } : [];
+    // Nothing can interrupt the parsing of JSON.
+    return file && file.size <= pageMax.jsonBytes ? { format, index, file } : [];
   });
 }
 
@@ -108,7 +116,7 @@ function* namesIn(
   return [...names].sort();
 }
 
-/** Reads and caches what the pages of repositories show. Call one method at a time. */
+/** Reads and caches what the pages of repositories show. */
 export class Catalogs {
   /** By tree, kind of index and digest, so that no tree can make the index of another fail. */
   readonly #catalogs = new LRUCache<string, Catalog>({
@@ -120,6 +128,9 @@ export class Catalogs {
     maxSize: 2 * pageMax.names,
     sizeCalculation: (names) => names.length + 1000,
   });
+
+  /** One thread at a time, in turn for each tree. */
+  readonly #parsing = new FairLimiter(1);
 
   async overview(repository: ServedRepository): Promise<Overview> {
     const files = [
@@ -141,26 +152,37 @@ export class Catalogs {
   ): Promise<readonly ReadIndex[]> {
     const keyOf = ({ format, index, file }: IndexFile): string =>
       `${repository.place.tree} ${format === "apt" ? "" : index} ${file.digest}`;
+    const wanted = withinBudget(new Map(files.map((one) => [keyOf(one), one])).values());
     const found = new Map<string, Catalog | undefined>();
-    const missing: IndexFile[] = [];
-    let bytes = 0;
-    for (const one of files.filter(
-      (file, i) => files.findIndex((other) => keyOf(other) === keyOf(file)) === i,
-    )) {
-      if (bytes + one.file.size > pageMax.indexBytes) continue;
-      bytes += one.file.size;
-      found.set(keyOf(one), this.#catalogs.get(keyOf(one)));
-      if (found.get(keyOf(one)) === undefined) missing.push(one);
-    }
-    for (const [one, catalog] of await parse(repository, missing)) {
-      found.set(keyOf(one), catalog);
-      this.#catalogs.set(keyOf(one), catalog);
-    }
+    const missing = (): readonly IndexFile[] => {
+      for (const key of wanted.map(keyOf))
+        found.set(key, found.get(key) ?? this.#catalogs.get(key));
+      return wanted.filter((one) => found.get(keyOf(one)) === undefined);
+    };
+    const parseMissing = async (): Promise<void> => {
+      for (const [one, catalog] of await parse(repository, missing())) {
+        found.set(keyOf(one), catalog);
+        // The cause may be another index, or a busy machine.
+        this.#catalogs.set(keyOf(one), catalog, catalog === unreadable ? { ttl: retryMs } : {});
+      }
+    };
+    if (missing().length > 0) await this.#parsing.run(repository.place.tree, parseMissing);
     return files.flatMap((one) => {
       const catalog = found.get(keyOf(one)) ?? unreadable;
       return catalog === unreadable ? [] : { ...one, catalog };
     });
   }
+}
+
+function withinBudget(files: Iterable<IndexFile>): readonly IndexFile[] {
+  const chosen: IndexFile[] = [];
+  let bytes = 0;
+  for (const one of files) {
+    if (bytes + one.file.size > pageMax.indexBytes) continue;
+    bytes += one.file.size;
+    chosen.push(one);
+  }
+  return chosen;
 }
 
 async function parse(

@@ -1,7 +1,7 @@
 // `REPOSITORY/.or/SCHEME/HOST/PATH/.get/NAME` leads npm and pip to the repository for its own names, and to another
 // registry for all others. A client so gets public dependencies, but never a stranger's package under an own name.
 
-import { removedPath } from "../../../shared/repository-layout/index.ts";
+import { isOwnScope, removedPath } from "../../../shared/repository-layout/index.ts";
 import type { PathContext } from "../files/request-context.ts";
 import type { TreeHost } from "../files/tree-host.ts";
 import { parseTreeLocation } from "../files/tree-location.ts";
@@ -15,14 +15,17 @@ const route =
 const installer = /^(npm|pnpm|yarn|pip|uv|bun)\//i;
 const publicIndex = "https://pypi.org/simple";
 
-/** Returns the paths that show that a repository has, or once had, a name. A scope belongs to it as a whole. */
-function tracesOf(request: string, isPython: boolean): readonly string[] {
-  const [first = ""] = request.split("/");
-  const name = isPython ? first.toLowerCase().replace(/[-_.]+/g, "-") : first;
-  const paths = isPython
-    ? [`files/${name}`, `simple/${name}`]
-    : [name.startsWith("@") ? name : `${name}/-`];
-  return [...paths, ...paths.map(removedPath)];
+/** Whether a repository has, or once had, a name. A scope in which a publisher has added packages belongs to it as a whole. */
+async function isOwn(
+  repository: ServedRepository,
+  request: string,
+  isPython: boolean,
+): Promise<boolean> {
+  const [name = "", scope] = /^(?:(@[^/]+)\/)?[^/]*/.exec(request) ?? [];
+  const project = name.toLowerCase().replace(/[-_.]+/g, "-");
+  const paths = isPython ? [`files/${project}`, `simple/${project}`] : [`${name}/-`];
+  if ([...paths, ...paths.map(removedPath)].some((path) => repository.entry(path))) return true;
+  return scope !== undefined && isOwnScope(scope, repository.reader);
 }
 
 /** A view of an earlier time does not know all names, and its waiting period would mean nothing. */
@@ -42,19 +45,15 @@ export async function tryRedirectToRegistry({
   request,
   reply,
   rawPath,
-}: PathContext): Promise<boolean> {
+}: Pick<PathContext, "host" | "request" | "reply" | "rawPath">): Promise<boolean> {
   if (!rawPath.includes("/.or/") || !installer.test(request.headers["user-agent"] ?? ""))
     return false;
   const [, root = "", simple = "", scheme, registry, rest = ""] = route.exec(rawPath) ?? [];
   const other = scheme === undefined ? simple && publicIndex : `${scheme}://${registry}`;
   const repository = root === "" ? undefined : await newestRepository(host, root);
   if (!repository?.uses(simple ? "python" : "npm")) return false;
-  const isOwn = tracesOf(decodeURIComponent(rest), simple !== "").some((path) =>
-    repository.entry(path),
-  );
+  const stays = other === "" || (await isOwn(repository, decodeURIComponent(rest), simple !== ""));
   const own = referenceTo(`${root}${simple}/${rest}`, { from: rawPath, host });
-  reply
-    .header("cache-control", "no-store")
-    .redirect(isOwn || other === "" ? own : `${other}/${rest}`, 307);
+  reply.header("cache-control", "no-store").redirect(stays ? own : `${other}/${rest}`, 307);
   return true;
 }

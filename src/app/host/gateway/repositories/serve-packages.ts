@@ -2,6 +2,7 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import {
   type ClientUsage,
   describeUsage,
+  keyFileName,
   type UsagePlace,
 } from "../../../shared/repository-layout/index.ts";
 import { cacheControlFor, urlPath } from "../files/file-headers.ts";
@@ -33,8 +34,7 @@ export async function usageOf(
   if (base === undefined || repository === undefined) return [];
   return describeUsage({
     url: base + urlPath(path.split("/").filter(Boolean)),
-    tree: location.tree,
-    list: async (below) => repository.list(below).map(({ name }) => name),
+    ...repository.reader,
     suite: options.suite,
     isSelfContained:
       options.isSelfContained === true ||
@@ -111,10 +111,13 @@ function withFingerprints(
   usage: readonly ClientUsage[],
 ): Promise<readonly InstallSection[]> {
   return Promise.all(
-    usage.map(async (one) => ({
-      ...one,
-      fingerprint: one.signedIndex && (await fingerprintFor(repository, one.signedIndex)),
-    })),
+    usage.map(async (one) => {
+      const fingerprint = one.signedIndex && (await fingerprintFor(repository, one.signedIndex));
+      const hasKey = one.signedIndex === undefined || fingerprint || repository.entry(keyFileName);
+      return hasKey
+        ? { ...one, fingerprint }
+        : { ...one, note: "These commands work once the publisher has set up a signing key." };
+    }),
   );
 }
 
@@ -136,7 +139,13 @@ async function listPage(
   const page = Math.min(pages, Math.max(1, Math.trunc(Number(queryOf(request, "page"))) || 1));
   const names = matches.slice((page - 1) * namesPerPage, page * namesPerPage);
   const packages = await readRows(names, { repository, catalogs, overview }, true);
-  const usage = await usageOf(context, location, { isSelfContained: isMirror(packages) });
+  // The commands must not depend on the search.
+  const sample = await readRows(
+    overview.names.slice(0, namesPerPage),
+    { repository, catalogs, overview },
+    true,
+  );
+  const usage = await usageOf(context, location, { isSelfContained: isMirror(sample) });
   return packagesPage({
     ...frameOf(context),
     install: await withFingerprints(repository, usage),

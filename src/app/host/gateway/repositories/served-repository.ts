@@ -1,6 +1,6 @@
 import type { Entry, NamedEntry } from "../../../../core/mirror/index.ts";
 import { readAll } from "../../../shared/http/index.ts";
-import { markerDirectory } from "../../../shared/repository-layout/index.ts";
+import { markerDirectory, type RepositoryReader } from "../../../shared/repository-layout/index.ts";
 import type { File } from "../files/file-headers.ts";
 import { readerFor, type TreeHost } from "../files/tree-host.ts";
 import type { TreeLocation } from "../files/tree-location.ts";
@@ -60,16 +60,30 @@ export class ServedRepository {
     return isWithheld ? undefined : entry;
   }
 
-  /** Returns the first bytes of a file. */
-  async read(file: File, bytesMax: number = file.size): Promise<Buffer> {
-    const size = Math.min(file.size, bytesMax);
-    if (size === 0) return Buffer.alloc(0);
-    return readAll(readerFor(this.host, file).stream(file.digest, 0, size), size, file.digest);
+  async read(file: File, start = 0, end: number = file.size): Promise<Buffer> {
+    if (start === end) return Buffer.alloc(0);
+    return readAll(
+      readerFor(this.host, file).stream(file.digest, start, end),
+      end - start,
+      file.digest,
+    );
+  }
+
+  get reader(): RepositoryReader {
+    return {
+      list: async (path) => this.list(path).map(({ name }) => name),
+      tail: async (path) => {
+        const file = this.file(path);
+        return file ? String(await this.read(file, Math.max(0, file.size - 8))) : "";
+      },
+    };
   }
 
   /** Returns the beginning of a text; empty without such a file. */
   async text(path: string, bytesMax: number): Promise<string> {
     const file = this.file(path);
-    return file === undefined ? "" : (await this.read(file, bytesMax)).toString();
+    return file === undefined
+      ? ""
+      : (await this.read(file, 0, Math.min(file.size, bytesMax))).toString();
   }
 }

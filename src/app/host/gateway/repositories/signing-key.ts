@@ -24,10 +24,9 @@ export async function fingerprintFor(
   repository: ServedRepository,
   index: string,
 ): Promise<string | undefined> {
-  const own = writersKey(repository, index)?.fingerprint;
-  const { gpgKey } = own
-    ? { gpgKey: own }
-    : parseLeniently(await repository.text(settingsPath, 65_536));
+  const gpgKey =
+    writersKey(repository, index)?.fingerprint ??
+    parseLeniently(await repository.text(settingsPath, 65_536))["gpgKey"];
   return typeof gpgKey === "string" && /^[0-9A-F]{40,64}$/.test(gpgKey) ? gpgKey : undefined;
 }
 

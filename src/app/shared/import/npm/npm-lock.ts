@@ -3,9 +3,8 @@ import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
 import { decodeTextFile, messageOf } from "../../../../core/base/index.ts";
 import { SourceError } from "../source-error.ts";
-import { readOtherLock } from "./other-locks.ts";
-
 import type { PackageRequest } from "./package-request.ts";
+import { readPnpmOrYarnLock } from "./pnpm-yarn-locks.ts";
 
 /** Package names and their requested versions; an empty list means all versions. */
 export type Selection = Iterable<readonly [name: string, requests: readonly PackageRequest[]]>;
@@ -38,7 +37,7 @@ export async function readLock(file: string): Promise<Selection> {
     throw new SourceError(`cannot read ${file}`);
   });
   const source = decodeTextFile(bytes, file);
-  const other = await readOtherLock(source).catch((cause: unknown) => {
+  const other = await readPnpmOrYarnLock(source).catch((cause: unknown) => {
     throw new SourceError(`cannot use the lock file ${file}: ${messageOf(cause).split("\n")[0]}`, {
       cause,
     });

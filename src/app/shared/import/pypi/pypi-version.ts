@@ -88,24 +88,24 @@ export function canonicalVersion(text: string): string {
 }
 
 /** Returns the parts by which versions are ordered (PEP 440, "Summary of permitted suffixes and relative ordering"). */
-function orderOf(text: string): readonly (readonly (number | string)[])[] {
+function orderOf(text: string): readonly (readonly (bigint | string)[])[] {
   const { version, local } = normalise(text);
   const [, epoch, release = "", stage, pre, post, dev] =
     /^(\d+)!([\d.]+)\.(?:(a|b|rc)(\d+))?\.(?:post(\d+))?\.(?:dev(\d+))?$/.exec(version) ?? [];
-  if (epoch === undefined) return [[-1], [text]];
+  if (epoch === undefined) return [[-1n], [text]];
   const stageless = post === undefined && dev !== undefined ? -1 : 3;
   return [
-    [Number(epoch)],
-    release.split(".").map(Number),
-    [stage === undefined ? stageless : ["a", "b", "rc"].indexOf(stage), Number(pre ?? 0)],
-    [Number(post ?? -1), Number(dev ?? Number.MAX_VALUE)],
-    local?.split(".").map((part) => (/^\d+$/.test(part) ? Number(part) : part)) ?? [],
+    [BigInt(epoch)],
+    release.split(".").map(BigInt),
+    [stage === undefined ? stageless : ["a", "b", "rc"].indexOf(stage), pre ?? 0].map(BigInt),
+    [post ?? -1, dev === undefined, dev ?? 0].map(BigInt),
+    local?.split(".").map((part) => (/^\d+$/.test(part) ? BigInt(part) : part)) ?? [],
   ];
 }
 
 /** A missing part comes before a text, and that before a number. */
-function compareParts(a: number | string | undefined, b: number | string | undefined): number {
-  const rank = (part: unknown): number => ["undefined", "string", "number"].indexOf(typeof part);
+function compareParts(a: bigint | string | undefined, b: bigint | string | undefined): number {
+  const rank = (part: unknown): number => ["undefined", "string", "bigint"].indexOf(typeof part);
   return rank(a) - rank(b) || Number((a ?? 0) > (b ?? 0)) - Number((a ?? 0) < (b ?? 0));
 }
 

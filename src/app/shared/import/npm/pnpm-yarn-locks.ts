@@ -97,7 +97,7 @@ function readYarnClassic(source: string): readonly Locked[] {
 }
 
 /** Returns the packages of a lock file of pnpm or Yarn; `undefined` for another file. Throws if it is invalid. */
-export async function readOtherLock(source: string): Promise<readonly Locked[] | undefined> {
+export async function readPnpmOrYarnLock(source: string): Promise<readonly Locked[] | undefined> {
   if (/^lockfileVersion:/m.test(source)) return readPnpm(source);
   if (/^"?__metadata"?:/m.test(source)) return readYarn(source);
   return /^# yarn lockfile v1/m.test(source) ? readYarnClassic(source) : undefined;

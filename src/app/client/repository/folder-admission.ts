@@ -8,7 +8,7 @@ import { isAptName } from "../../shared/repository-layout/index.ts";
 import type { Warn } from "../changes/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { Admission } from "./admission.ts";
-import { ListedPackages, type Supplied, suiteOf, suppliedKey } from "./folder-records.ts";
+import { ListedFileCache, type Supplied, suiteOf, suppliedKey } from "./folder-records.ts";
 import { findHolders, resolveSuite } from "./listings.ts";
 import { aptPlace, type LocalPackage, readPackage, sourcesFirst } from "./local-packages.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
@@ -47,8 +47,8 @@ function identityOf(path: string, { digest }: FileLeaf, suite: string): string {
 }
 
 /** Adds the new packages of a folder to its repository. */
-export class FolderPackages {
-  readonly #listed = new ListedPackages();
+export class FolderAdmission {
+  readonly #listed = new ListedFileCache();
   readonly #folder: string;
   readonly #hasSuiteFolders: boolean;
   readonly #warn: Warn;

@@ -1,11 +1,12 @@
+import { isAptName } from "../../shared/repository-layout/index.ts";
 import type { Compare, CompareOptions, Remote } from "../changes/index.ts";
 import { asDirectory, findDestination } from "../publish/index.ts";
 import { ChangeSet, inTheWay } from "./change-set.ts";
-import { findUnsigned, signingAdvice } from "./index-signing.ts";
+import { findUnsigned, mainSignaturePath, signingAdvice } from "./index-signing.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 
 /** Returns the comparison that edits the repository in a directory of a tree. `change` returns its number of local files. */
-export function editRepository(
+export function compareEdit(
   directory: string,
   change: (
     edit: RepositoryEdit,
@@ -21,6 +22,7 @@ export function editRepository(
     if (obstacle !== undefined) throw inTheWay(obstacle.path);
     const localFiles = (await change(edit, remote, options)) ?? 0;
     await edit.finish();
+    await noteNewSuites(edit);
     await noteIfUnsigned(edit, remote);
     return { localFiles, treeRoot: await remote.client.rootOf(await remote.head, remote.tree) };
   });
@@ -30,8 +32,16 @@ export function editRepository(
 async function noteIfUnsigned(edit: RepositoryEdit, remote: Remote): Promise<void> {
   const paths: string[] = [];
   for (const path of edit.signedTexts.keys())
-    if (!(await edit.entry(path.replace(/Release$/, "InRelease").replace(/xml$/, "xml.asc"))))
-      paths.push(path);
+    if (!(await edit.entry(mainSignaturePath(path)))) paths.push(path);
   if (paths.length > 0 && (await findUnsigned(paths, edit, remote)).length > 0)
     remote.onSlip(`apt and dnf refuse an unsigned index; to sign it, ${signingAdvice(edit.files)}`);
+}
+
+/** A typing error, or a forgotten `--suite`, makes a suite that no user has. */
+async function noteNewSuites(edit: RepositoryEdit): Promise<void> {
+  for (const path of edit.signedTexts.keys()) {
+    if (!path.startsWith("dists/") || (await edit.files.entry(path))) continue;
+    const others = (await edit.list("dists")).filter(isAptName).join(", ");
+    if (others !== "") edit.warn(`note: ${path.split("/")[1]} is a new suite, beside ${others}`);
+  }
 }

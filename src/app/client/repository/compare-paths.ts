@@ -22,7 +22,7 @@ import { Rollback } from "./rollback.ts";
 type Differences = ReadonlyMap<string, OrderedDifference>;
 
 /** Passes the differences inside each repository to `handle`, and all others on. */
-function splitting(
+function byRepository(
   compare: Compare,
   handle: (
     edit: RepositoryEdit,
@@ -77,10 +77,8 @@ async function selectManaged(
 /** Removes paths. A package also leaves its indices, unless its whole repository goes. Throws USAGE for a part of an index. */
 export function compareRemovalWithIndices(addresses: readonly TreeAddress[]): Compare {
   const named = new Set(addresses.map(({ path }) => path));
-  return splitting(compareRemoval(addresses), async (edit, differences, { into }) => {
-    const endsRepository = (await edit.list(markerDirectory)).every((name) =>
-      differences.has(`${markerDirectory}/${name}`),
-    );
+  return byRepository(compareRemoval(addresses), async (edit, differences, { into }) => {
+    const endsRepository = await removesAllMarkers(edit, differences);
     const managed = await selectManaged(
       differences,
       endsRepository ? new ManagedPaths() : new ManagedPaths(edit.files),
@@ -98,6 +96,14 @@ export function compareRemovalWithIndices(addresses: readonly TreeAddress[]): Co
   });
 }
 
+/** Throws USAGE if only some go, since later edits would then ignore their indices. */
+async function removesAllMarkers(edit: RepositoryEdit, differences: Differences): Promise<boolean> {
+  const markers = (await edit.list(markerDirectory)).map((name) => `${markerDirectory}/${name}`);
+  const removed = markers.filter((path) => differences.has(path));
+  if (removed[0] !== undefined && removed.length < markers.length) throw partOfIndex(removed[0]);
+  return removed.length === markers.length;
+}
+
 /** An index that goes with its directory no longer tells that its name was added here. */
 async function keepAddedName(
   edit: RepositoryEdit,
@@ -105,8 +111,7 @@ async function keepAddedName(
   format: PackageFormat,
 ): Promise<void> {
   if (format.merge === undefined || !format.indexPath.test(index)) return;
-  if (await isAddedName(index, () => false, edit.files))
-    await edit.write(removedPath(index), new Uint8Array(0));
+  if (await isAddedName(index, edit.files)) await edit.write(removedPath(index), new Uint8Array(0));
 }
 
 /** Restores a path from a height or a snapshot. Indices get their old entries, with a current date. */
@@ -119,7 +124,7 @@ export function compareRollback(
   const prefix = to.path === "" ? "" : `${to.path}/`;
   const isExcluded = (path: string): boolean =>
     path.startsWith(prefix) && excludes(path.slice(prefix.length), false);
-  return splitting(
+  return byRepository(
     compareCopy({ ...to, at }, { ...to, isExact: true }),
     async (edit, differences, { remote, into }) => {
       const newest = defined(edit.files.place.head, "a repository exists in some state");
