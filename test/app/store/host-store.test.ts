@@ -39,7 +39,7 @@ describe("recovery of what a host has signed", () => {
   /** Opens the store. `isAway`: the host is a writer, but does not take part. */
   async function opened(
     isAway = false,
-  ): Promise<{ readonly store: HostStore; readonly found: HostRecovery }> {
+  ): Promise<{ readonly store: HostStore; readonly found: HostRecovery & { isIntact: boolean } }> {
     const { store, isGuardIntact } = await openHostStore("/data", {
       files: disk,
       keysDirectory: "/keys",
