@@ -18,7 +18,7 @@ import { needTools, runTool } from "../support/tools.ts";
 const page = new Page("docs/guides/moving-in.md");
 const keyName = "archive@example.org";
 
-describe(page.path, () => {
+describe(page.path, { concurrency: false }, () => {
   const { at, net } = useSoleWriter();
   let gpg: Gpg;
   let shell: Awaited<ReturnType<typeof newUser>>;
@@ -131,6 +131,9 @@ describe(page.path, () => {
     assert.equal(await versions(), "1.0 2.0");
     const [variable = "", ...adoption] = page.next("adopt");
     await failureOf(shell(adoption.join()), 1, /its users trust that key/);
+    // GnuPG would prefer this subkey, which the users lack.
+    const [, fingerprint = ""] = /^fpr:+(\w+)/m.exec(await gpg.run("--with-colons", "-k")) ?? [];
+    await gpg.run("--quick-add-key", fingerprint, "ed25519", "sign");
     await run(variable, ...adoption);
     site.hasMoved = true;
     assert.equal(await versions(), "1.0 2.0");
@@ -138,6 +141,11 @@ describe(page.path, () => {
     const job = page.next("job");
     await failureOf(shell(job.join()), 1, /rely on the GnuPG key/);
     await run(variable, ...job);
+    await failureOf(
+      shell("smalti add plain demo_1.0_all.deb --suite other\nsmalti cp plain/ repo/"),
+      2,
+      /lose the GnuPG key/,
+    );
     assert.equal(await versions(), "1.0 3.0");
     await run(variable, ...page.next("maintain"));
     assert.equal(await versions(), "3.0 3.0");
@@ -160,6 +168,7 @@ describe(page.path, () => {
     await run(variable, ...page.next("retire"), "smalti add repo 4.deb");
     assert.equal(await moved.upgrade(), "4.0");
     page.assertDone();
+    await put(at("old.asc"), await gpg.run("--armor", "--export", keyName));
   });
 
   test("the users of aptly's output notice nothing", async (t) => {

@@ -6,6 +6,8 @@ import { printStderr } from "../lib/output.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { runUpdate, type UpdateFlags } from "../trees/run-update.ts";
 
+const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+
 /** `smalti add --run`. */
 export async function addUploads(
   command: string,
@@ -16,12 +18,17 @@ export async function addUploads(
   const key = flags.dryRun === true ? {} : { loadedKey: await loadRoleKey(flags, "publisher") };
   const repository = await openRepository((await openClient(flags)).client, target);
   await withTemporaryDirectory("the uploads", async (directory) => {
+    const interrupted = new AbortController();
+    const interrupt = (): void => interrupted.abort();
+    for (const name of signals) process.prependOnceListener(name, interrupt);
     const uploads = await collectUploads(command, repository, {
       directory,
+      signal: interrupted.signal,
       skipExisting: flags.skipExisting,
       sendsStdoutToStderr: flags.output === "json",
       warn: printStderr,
     });
+    for (const name of signals) process.off(name, interrupt);
     await runUpdate(additionUpdate(uploads, target, flags), { ...flags, ...key });
   });
 }

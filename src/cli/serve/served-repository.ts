@@ -78,9 +78,7 @@ export class ServedRepository {
   async printUsage(mirror: string): Promise<void> {
     const files = await this.#files();
     const [url, list] = [`${mirror}/${this.#tree}`, files.list.bind(files)];
-    const tail = async (path: string): Promise<string> =>
-      String((await files.read(path))?.subarray(-8) ?? "");
-    const usage = await describeUsage({ url, list, tail });
+    const usage = await describeUsage({ url, list });
     for (const { client, lines, note } of usage)
       printLine([`users of ${client} run:`, ...lines, ...(note ? [`# ${note}`] : [])].join("\n  "));
     if (usage.length === 0)

@@ -77,6 +77,10 @@ describe("what a host adds to a repository", () => {
       assert.equal(await target(`repo/OR/${name}`), `/repo/${name}`);
     assert.equal(await target("repo/simple/OR/PY/", "pip/24"), "/repo/simple/PY/");
     assert.equal(await target("repo/OR/@b%2fc"), "https://other.example/x/@b%2fc");
+    const many = Array.from({ length: 257 }, (_, i) => at("in", `many${i}.tgz`));
+    for (const [i, file] of many.entries()) await put(file, npmOf(`@many/p${i}`, "1.0.0"));
+    await net().must("add", "repo", ...many);
+    assert.equal(await target("repo/OR/@many%2fnew"), "/repo/@many%2fnew");
     assert.equal(await target("repo/OR/public", "Mozilla/5.0"), null);
     await net().must("expedite", "repo");
     for (const path of ["@-7d/repo/OR/public", "repo/pool/OR/public"])

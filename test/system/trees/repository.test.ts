@@ -16,7 +16,7 @@ import { put } from "../../support/clients/ecosystem.ts";
 import { listedPackages } from "../../support/clients/listed-packages.ts";
 import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
 import { failureOf } from "../../support/hosts/shell.ts";
-import { useSoleWriter } from "../../support/hosts/sole-writer.ts";
+import { readTexts, useSoleWriter } from "../../support/hosts/sole-writer.ts";
 
 describe("package repositories", () => {
   const { at, net, open, publish } = useSoleWriter();
@@ -205,6 +205,19 @@ describe("package repositories", () => {
     assert.equal(readFileSync(at("www/static/data/index.html"), "utf8"), "mine");
     const { versions } = JSON.parse(readFileSync(at("www/static/b/index.html"), "utf8"));
     assert.equal(versions["1.0.0"].dist.tarball, "https://example.org/m/static/b/-/b-1.0.0.tgz");
+    await edit("repo", "rm", "static", "b", "c");
+    await net().must(
+      "export",
+      at("www"),
+      "--tree",
+      "static",
+      "--external",
+      "https://example.org/m",
+    );
+    const left = Object.keys(readTexts(at("www/static"))).filter((path) =>
+      /^(b|simple)\//.test(path),
+    );
+    assert.deepEqual(left, ["b/-/b-1.0.0.tgz"]);
   });
 
   test("a waiting period hides a removed version at once", async () => {

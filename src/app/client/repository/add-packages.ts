@@ -42,7 +42,8 @@ export function compareAddition(
       });
     await admission.finish(edit.publishedMs(options));
     for (const [name, own] of amendments) await amend(edit, `${name}/index.json`, own);
-    return packages.length;
+    // Amendments alone are no empty directory.
+    return Math.max(1, packages.length);
   });
 }
 

@@ -56,12 +56,22 @@ async function chooseSigner(
   await chooseGpgKey(edit, gpgKey);
   if (gpgKey === false) return refuseUnsigned([...signatures.keys()], edit, remote);
   const fingerprint = await secretFingerprint(gpgKey);
-  for (const [path, files] of signatures)
-    if (!(await signersOf(files)).includes(fingerprint))
+  const keys = new Set<string>();
+  for (const [path, files] of signatures) {
+    const signers = await signersOf(files);
+    if (!signers.some(({ primary }) => primary === fingerprint))
       throw new CodedError(
         "UNSIGNABLE",
         `${path} has no valid signature of the key ${fingerprint}, so its users may not trust that key; pass the one that signed it`,
       );
+    for (const { key } of signers) keys.add(key);
+  }
+  if (keys.size > 1)
+    throw new CodedError(
+      "UNSIGNABLE",
+      "several keys or subkeys have signed this archive, and smalti continues with one; once all users have that one, sign the archive with it alone, and adopt it then",
+    );
+  for (const gpgSubkey of keys) edit.configure({ gpgSubkey });
 }
 
 /** Deletes the indices of a published copy of the archive. */

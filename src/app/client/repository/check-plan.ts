@@ -20,7 +20,7 @@ import { compareVersions } from "./check-versions.ts";
 import { mainSignaturePath, signedPath } from "./index-signing.ts";
 import { findHolders, formatsIn, type Listing, readListings } from "./listings.ts";
 import { PlannedRepository } from "./planned-repository.ts";
-import { RepositoryFiles, type RepositoryPlace } from "./repository-files.ts";
+import { indexBytesMax, RepositoryFiles, type RepositoryPlace } from "./repository-files.ts";
 import { readSettings } from "./settings.ts";
 
 /** A fault of the planned state. */
@@ -49,7 +49,7 @@ export async function checkPlan(
     );
   if (formats.length === 0) return;
   try {
-    if ((await readSettings(planned)).gpgKey !== undefined) checkSignatures(planned);
+    await checkSignatures(planned);
     const listings = await changedPackages(planned);
     for (const format of formats)
       await checkIndices(planned, format, { isNew: !old.includes(format), mayDelist });
@@ -80,14 +80,17 @@ async function checkIndices(
   const [lost] = await compareVersions(planned, { format, indices }, all.flat());
   if (lost !== undefined && !mayDelist)
     throw new Damage(
-      `${lost.index} would no longer list ${JSON.stringify(lost.path)}, and you have not asked for deletions`,
+      `${lost.index} would no longer list ${JSON.stringify(lost.path)} as it does now, and you have not asked for deletions`,
     );
 }
 
-/** The writers would not renew a job's own signature. */
-function checkSignatures({ changes }: PlannedRepository): void {
-  for (const [path, { leaf }] of changes)
-    if (leaf && signedPath.test(path) && !changes.get(mainSignaturePath(path))?.leaf)
+/** The writers would not renew a job's own signature. Only `repo set` changes its key. */
+async function checkSignatures(planned: PlannedRepository): Promise<void> {
+  const { gpgKey } = await readSettings(planned);
+  const earlier = (await readSettings(planned.before)).gpgKey ?? gpgKey;
+  if (earlier !== gpgKey) throw new Damage(`its users would lose the GnuPG key ${earlier}`);
+  for (const [path, { leaf }] of gpgKey === undefined ? [] : planned.changes)
+    if (leaf && signedPath.test(path) && !planned.changes.get(mainSignaturePath(path))?.leaf)
       throw new Damage(`${path} would change without its signature`);
 }
 
@@ -216,15 +219,17 @@ async function checkListing(
   }
 }
 
-/** npm states no SHA-256. Only a new entry for an old file is worth a download. */
+/** npm states no SHA-256. Only a new entry for an old file is worth a download; a copy within the network is not. */
 async function hasNpmHash(
   planned: PlannedRepository,
   { format, index, path, text, facts }: Listing,
 ): Promise<boolean> {
-  const leaf = await planned.before.file(path);
-  if (format.name !== "npm" || planned.changes.has(path) || leaf === undefined) return true;
+  const [change, leaf] = [planned.changes.get(path), await planned.entry(path)];
+  if (format.name !== "npm" || leaf?.kind !== "file" || leaf.size > indexBytesMax) return true;
   const { integrity, shasum } = JSON.parse(text).manifest.dist;
-  if (String(await planned.before.read(index)).includes(integrity ?? shasum)) return true;
+  const isKnown = change
+    ? !change.local
+    : String(await planned.before.read(index)).includes(integrity ?? shasum);
   const { describes } = describeUpstream({ kind: "npm", name: facts.name, packument: undefined });
-  return describes(text, leaf.digest, () => planned.read(path));
+  return isKnown || describes(text, leaf.digest, () => planned.read(path));
 }

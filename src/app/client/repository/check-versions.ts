@@ -33,7 +33,12 @@ async function earlierListings(
   return listings.flat();
 }
 
-/** Returns the entries that the indices lose. Throws VERSION_EXISTS if a version, also a removed one, gets other bytes. */
+const keepsWarnings = (old: Listing | undefined, { facts }: Listing): boolean =>
+  ["yanked", "deprecated"].every(
+    (mark) => !old?.facts.marks.includes(mark) || facts.marks.includes(mark),
+  );
+
+/** Returns the entries that the indices lose, or that lose a yank or deprecation. Throws VERSION_EXISTS if a version, also a removed one, gets other bytes. */
 export async function compareVersions(
   planned: PlannedRepository,
   { format, indices }: { readonly format: PackageFormat; readonly indices: readonly string[] },
@@ -45,7 +50,7 @@ export async function compareVersions(
   const lost = new Map(known);
   for (const one of listings) {
     const old = known.get(versionKey(one.index, one.facts));
-    lost.delete(versionKey(one.index, one.facts));
+    if (keepsWarnings(old, one)) lost.delete(versionKey(one.index, one.facts));
     if (old === undefined) await refuseRecorded(one, planned, permanence);
     else if (old.facts.files[0]?.digest !== one.facts.files[0]?.digest)
       throw versionExistsError(old.path, "exists");

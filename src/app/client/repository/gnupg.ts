@@ -65,11 +65,16 @@ export async function signText(
   const args = ["--local-user", key, "--digest-algo", "SHA512", "--armor", how];
   const { isOk, output, errors } = await gpg(args, text);
   if (isOk) return output;
-  throw new CodedError("UNSIGNABLE", `gpg cannot sign with ${key}: ${errors}`);
+  throw new CodedError(
+    "UNSIGNABLE",
+    `gpg cannot sign with ${key}: ${errors}\nIf the key has a passphrase, let gpg-agent have it first: sign any file with it, or use gpg-preset-passphrase`,
+  );
 }
 
-/** Returns the fingerprints of the known keys that have signed a file. `files` are the arguments of `gpg --verify`. */
-export async function signersOf(files: readonly string[]): Promise<readonly string[]> {
+/** Returns the key of each signature of a file, and its primary key; empty unless it is valid. `files` are for `gpg --verify`. */
+export async function signersOf(
+  files: readonly string[],
+): Promise<readonly Readonly<Record<"key" | "primary", string>>[]> {
   const { output } = await gpg([
     "--no-auto-key-retrieve",
     "--status-fd",
@@ -78,8 +83,12 @@ export async function signersOf(files: readonly string[]): Promise<readonly stri
     "--",
     ...files,
   ]);
-  return Array.from(
-    output.toString().matchAll(/^\[GNUPG:\] VALIDSIG .* (\w+)$/gm),
-    ([, key = ""]) => key,
-  );
+  return output
+    .toString()
+    .split(/^\[GNUPG:\] NEWSIG/m)
+    .slice(1)
+    .map((status) => {
+      const [, key = "", primary = ""] = /^\[GNUPG:\] VALIDSIG (\w+) .* (\w+)$/m.exec(status) ?? [];
+      return { key, primary };
+    });
 }

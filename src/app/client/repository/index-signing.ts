@@ -60,7 +60,8 @@ export async function signLocally(
       );
     return;
   }
-  const key = await requireKey(settings.gpgKey, remote, files.address);
+  const primary = await requireKey(settings.gpgKey, remote, files.address);
+  const key = settings.gpgSubkey === undefined ? primary : `${settings.gpgSubkey}!`;
   const rules = await rulesOf(remote);
   for (const [path, text] of texts) {
     refuseReplacement(files.inTree(path), rules);

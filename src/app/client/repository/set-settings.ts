@@ -24,16 +24,18 @@ import type { RepositoryEdit } from "./repository-edit.ts";
 import { encodeSettings, readSettings } from "./settings.ts";
 
 /** The settings to change. `gpgKey` names a secret key of the local GnuPG, and `false` ends its use. */
-export interface SettingsChange extends Omit<RepositorySettings, "gpgKey"> {
+export interface SettingsChange extends Omit<RepositorySettings, "gpgKey" | "gpgSubkey"> {
   readonly gpgKey?: string | false | undefined;
 }
 
-/** Has a repository signed with a GnuPG key from now on, or no longer. Returns whether that is a change. */
+/** Has a repository signed with a GnuPG key from now on, or no longer. `FINGERPRINT!` chooses a subkey. Returns whether that is a change. */
 export async function chooseGpgKey(edit: RepositoryEdit, key: string | false): Promise<boolean> {
   const gpgKey = key === false ? undefined : await secretFingerprint(key);
-  edit.configure({ gpgKey });
+  const gpgSubkey = /^(?:0x)?([0-9a-f]{16,64})!$/i.exec(key || "")?.[1]?.toUpperCase();
+  edit.configure({ gpgKey, gpgSubkey });
   await edit.write(gpgKeyPath, gpgKey === undefined ? undefined : await exportKey(gpgKey));
-  return (await readSettings(edit)).gpgKey !== gpgKey;
+  const old = await readSettings(edit);
+  return old.gpgKey !== gpgKey || old.gpgSubkey !== gpgSubkey;
 }
 
 /** Changes the settings of a repository, and the fields of all its suites. Throws USAGE, UNSIGNABLE. */

@@ -13,12 +13,14 @@ const architecture = v.pipe(
   v.string(),
   v.regex(/^[a-z0-9][a-z0-9-]{0,31}$/, "must be names such as amd64"),
 );
+const fingerprint = v.optional(v.pipe(v.string(), v.regex(/^[0-9A-F]{16,64}$/)));
 const schema = v.strictObject({
   origin: line,
   label: line,
   description: line,
   architectures: v.optional(v.pipe(v.array(architecture), v.minLength(1), v.maxLength(64))),
-  gpgKey: v.optional(v.pipe(v.string(), v.regex(/^[0-9A-F]{40,64}$/))),
+  gpgKey: fingerprint,
+  gpgSubkey: fingerprint,
 });
 
 /** Returns the settings of a repository. Throws FOREIGN_INDEX. */

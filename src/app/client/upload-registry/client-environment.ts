@@ -1,8 +1,8 @@
 // Points npm, pnpm, Yarn, twine and uv at the temporary registry.
 
-import { readFile, writeFile } from "node:fs/promises";
+import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, shellQuote } from "../../../core/base/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 
 /** The job's key, and settings that would send an upload elsewhere. */
@@ -37,6 +37,26 @@ const preloadScript = (
 if (/(npm|yarn)[^/]*$/.test(process.argv[1])) process.env.NO_PROXY = process.env.no_proxy = "none.invalid";
 `;
 
+/** twine and uv know only the general variables for a proxy, which git and other tools must not get. */
+async function writeWrappers(directory: string, url: string): Promise<void> {
+  const proxies = ["http_proxy", "https_proxy"].flatMap((name) => [
+    `${name}=${url}`,
+    `${name.toUpperCase()}=${url}`,
+  ]);
+  await mkdir(directory);
+  for (const [tool, isUpload] of [
+    ["twine", "true"],
+    ["uv", 'echo " $* " | grep -q " publish "'],
+  ] as const) {
+    const script = `#!/bin/sh
+PATH=$(echo "$PATH" | tr : '\\n' | grep -vxF ${shellQuote(directory)} | paste -sd: -)
+if ${isUpload}; then export ${proxies.join(" ")} no_proxy= NO_PROXY=; fi
+exec ${tool} "$@"
+`;
+    await writeFile(join(directory, tool), script, { mode: 0o700 });
+  }
+}
+
 /** Returns the environment of a command, and writes npm's settings into `directory`. Throws USAGE. */
 export async function clientEnvironment(
   { url, token }: { readonly url: string; readonly token: string },
@@ -48,6 +68,7 @@ export async function clientEnvironment(
   const scopes = (await configuredScopes()).map((scope) => [`npm_config_${scope}:registry`, url]);
   const preload = join(directory, "preload.cjs");
   await writeFile(preload, preloadScript(Object.fromEntries(scopes)));
+  await writeWrappers(join(directory, "bin"), url);
   const { no_proxy: lower, NO_PROXY: upper = lower } = process.env;
   const noProxy = [upper, "127.0.0.1"].filter(Boolean).join(",");
   return {
@@ -61,6 +82,7 @@ export async function clientEnvironment(
     npm_config_fetch_retries: "0",
     YARN_HTTP_PROXY: url,
     YARN_HTTPS_PROXY: url,
+    PATH: `${join(directory, "bin")}:${process.env["PATH"]}`,
     SMALTI_REGISTRY: url,
     SMALTI_REGISTRY_TOKEN: token,
     NO_PROXY: noProxy,

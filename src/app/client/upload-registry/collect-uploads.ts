@@ -14,6 +14,7 @@ interface UploadOptions {
   readonly skipExisting?: boolean | undefined;
   /** Whether the command's standard output goes to standard error. */
   readonly sendsStdoutToStderr?: boolean | undefined;
+  /** Ends the command, and what it has started. */
   readonly signal?: AbortSignal | undefined;
   readonly warn: (message: string) => void;
 }
@@ -48,8 +49,19 @@ async function runShell(
   { sendsStdoutToStderr, signal }: UploadOptions,
 ): Promise<void> {
   const stdout = sendsStdoutToStderr === true ? process.stderr.fd : "inherit";
-  const child = spawn(command, { shell: true, env, signal, stdio: ["inherit", stdout, "inherit"] });
-  const [code, killedBy] = await once(child, "exit");
+  signal?.throwIfAborted();
+  const child = spawn(command, {
+    shell: true,
+    detached: true,
+    env,
+    stdio: ["inherit", stdout, "inherit"],
+  });
+  const endGroup = (): unknown => child.pid !== undefined && process.kill(-child.pid, "SIGTERM");
+  signal?.addEventListener("abort", endGroup);
+  const [code, killedBy] = await once(child, "exit").finally(() =>
+    signal?.removeEventListener("abort", endGroup),
+  );
+  signal?.throwIfAborted();
   if (code !== 0)
     throw new CodedError(
       "COMMAND_FAILED",

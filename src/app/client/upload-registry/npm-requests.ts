@@ -113,6 +113,9 @@ async function publish(
   const [tag = "latest"] = Object.keys(tags);
   const { text, version } = withNpmTag(found.text, tag);
   const isNew = await uploads.accept({ ...found, text });
-  // npm itself refuses to move `latest` back by accident, but only if it sees the other versions.
-  if (isNew && !uploads.skipsExisting) await uploads.amend(name, [{ kind: "tag", tag, version }]);
+  // The update gives a higher version the tag `latest` by itself, unless another job has added a still higher one.
+  const hasTag = (await uploads.packument(name))["dist-tags"][tag] === version;
+  // npm refuses to move `latest` back by accident, but only if it sees the other versions.
+  if (isNew && !hasTag && !uploads.skipsExisting)
+    await uploads.amend(name, [{ kind: "tag", tag, version }]);
 }

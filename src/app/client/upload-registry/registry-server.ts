@@ -50,7 +50,7 @@ export async function startRegistry(
   await once(server.listen(0, "127.0.0.1"), "listening");
   const own = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   const blocked = (host: string): CodedError => {
-    const message = `blocked a request to ${JSON.stringify(host)}; if the project names that registry in a package.json, .npmrc or .yarnrc.yml, remove the setting`;
+    const message = `blocked a request to ${JSON.stringify(host)}; if an option or a file of the project names that registry, remove the setting`;
     warn(message);
     return new CodedError("BLOCKED", message);
   };

@@ -1,7 +1,9 @@
 // How files leave a web root: after a grace period, or at once by a takedown.
 
+import { posix } from "node:path";
 import { isInForce, type Notice, noticeCovers } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
+import { markerDirectory, possibleRepositories } from "../../shared/repository-layout/index.ts";
 import { type ExportedTree, removeStored } from "./stored-files.ts";
 
 /** Writers renew their lease every minute. */
@@ -46,10 +48,27 @@ export function removeExpired(tree: ExportedTree, keepMs: number, now: Moment): 
   return removed;
 }
 
-/** Starts the grace period of the paths that have left the tree. Call it once no index in the web root names them. */
-export function startGracePeriods({ ledger }: ExportedTree, now: Moment): void {
-  for (const batch of ledger.withStatus("leaving"))
-    ledger.transact(batch, (record) =>
-      ledger.put({ ...record, status: "deleted", order: now.latestMs }),
-    );
+/** A client that finds one of these begins anew, and would then request what is gone. */
+const entryPoint =
+  /^(dists\/[^/]+\/((In)?Release(\.gpg)?|.*\/(Packages|Sources)\.gz)|repodata\/repomd\.xml(\.asc)?|simple\/[^/]+\/index\.html|.*\/index\.json)$/;
+
+const isRepositoryIndex = ({ directory }: ExportedTree, treePath: string): boolean =>
+  [...possibleRepositories(treePath)].some(
+    (place) =>
+      entryPoint.test(place.path) &&
+      directory.stat(posix.join(place.directory, markerDirectory)) !== undefined,
+  );
+
+/**
+ * Starts the grace period of the paths that have left the tree. Call it once no index in the web root names them. The
+ * indices of a package repository go at once; returns their number.
+ */
+export function startGracePeriods(tree: ExportedTree, now: Moment): number {
+  let removed = 0;
+  for (const batch of tree.ledger.withStatus("leaving"))
+    tree.ledger.transact(batch, (record) => {
+      if (isRepositoryIndex(tree, record.path)) removed += Number(removeStored(tree, record));
+      else tree.ledger.put({ ...record, status: "deleted", order: now.latestMs });
+    });
+  return removed;
 }

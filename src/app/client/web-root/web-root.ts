@@ -231,7 +231,7 @@ export class WebRoot {
     const retained = new Map(ownership.claim?.retained);
     let removed = 0;
     for (const tree of names.map((name) => this.#open(name))) {
-      startGracePeriods(tree, now);
+      removed += startGracePeriods(tree, now);
       removed += removeExpired(tree, keepDeletedMs, now);
       retained.set(tree.name, tree.ledger.countDeleted());
       if (this.#removeIfDeleted(tree)) gone.add(tree.name);

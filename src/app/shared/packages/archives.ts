@@ -49,14 +49,18 @@ async function readTar(
   });
   parser.on("ignoredEntry", () => budget.onEntry(""));
   parser.on("meta", (text: string) => budget.onEntry(text));
-  let start = "";
+  let [start, hasEnded] = ["", false];
+  parser.on("eof", () => {
+    hasEnded = true;
+  });
   for await (const piece of pieces) {
     const bytes = Buffer.from(piece);
     budget.onUnpacked(bytes.length);
     if (start.length < gzipMagic.length) start += bytes.toString("hex", 0, 2);
     // The parser would unpack it, outside the budget.
     demand(!start.startsWith(gzipMagic), "it is compressed twice");
-    parser.write(bytes);
+    // It would collect what follows the end, in quadratic time.
+    if (!hasEnded) parser.write(bytes);
   }
   parser.end();
   return { names, content: parts && Buffer.concat(parts) };

@@ -28,12 +28,16 @@ export interface CatalogRow {
 export interface Catalog {
   /** Name → lines with the JSON of a {@link CatalogRow}: the version that clients choose, and then the newest. */
   readonly packages: ReadonlyMap<string, string>;
-  /** Whether imports have brought all of them. */
-  readonly isImported: boolean;
   readonly characters: number;
 }
 
-const catalogMax = { rowsPerName: 1000, rowCharacters: 4096, names: 250_000, characters: 2 ** 26 };
+const catalogMax = {
+  rowsPerName: 500,
+  versionCharacters: 80,
+  rowCharacters: 4096,
+  names: 250_000,
+  characters: 2 ** 26,
+};
 
 function* entriesOf(
   { name }: PackageFormat,
@@ -73,15 +77,17 @@ function linesOf(format: PackageFormat, rows: CatalogRow[]): string {
 function readCatalog(source: CatalogSource): Catalog {
   const format = formatOfIndex(source.index);
   const byName = new Map<string, CatalogRow[]>();
-  let isImported = !/"_added":/.test(format.merge ? Buffer.from(source.bytes).toString() : "");
   for (const [path, text] of entriesOf(format, source)) {
-    const { name, version, architecture, summary, timeMs, marks, isAdded } = format.describe(
+    const { name, version, architecture, summary, timeMs, marks } = format.describe(path, text);
+    const row = {
+      version: version.slice(0, catalogMax.versionCharacters),
+      architecture,
+      summary,
       path,
-      text,
-    );
-    const row = { version, architecture, summary, path, timeMs, marks };
+      timeMs,
+      marks,
+    };
     if (byName.get(name)?.push(row) === undefined) byName.set(name, [row]);
-    isImported &&= !isAdded;
   }
   const packages = new Map(Array.from(byName, ([name, rows]) => [name, linesOf(format, rows)]));
   const characters = [...packages].reduce(
@@ -96,7 +102,7 @@ function readCatalog(source: CatalogSource): Catalog {
       [...packages].every(isValid),
     "too large",
   );
-  return { packages, isImported, characters };
+  return { packages, characters };
 }
 
 /** Returns `undefined` for an index that is invalid or too large. */

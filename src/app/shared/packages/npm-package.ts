@@ -31,8 +31,13 @@ const isShallow = (value: unknown, depth: number): boolean =>
   !isObject(value) || (depth > 0 && Object.values(value).every((one) => isShallow(one, depth - 1)));
 
 function commandsOf(name: string, { bin, directories }: Json, files: readonly string[]): unknown {
-  if (typeof bin === "string") return { [posix.basename(name)]: posix.normalize(bin) };
   const directory = isObject(directories) ? directories["bin"] : undefined;
+  // Normalising a path takes quadratic time.
+  demand(
+    [bin, directory].every((path) => typeof path !== "string" || path.length <= 4096),
+    "the path of its commands is too long",
+  );
+  if (typeof bin === "string") return { [posix.basename(name)]: posix.normalize(bin) };
   if (Array.isArray(bin))
     return Object.fromEntries((listOf(bin) ?? []).map((path) => [posix.basename(path), path]));
   if (bin !== undefined || typeof directory !== "string") return textsOf(bin);

@@ -63,6 +63,9 @@ const primaryFile = /^\/etc\/|bin\/|^\/usr\/lib\/sendmail$/;
 /** The attributes and texts of one package: in bytes, and as a multiple of its header. Each path repeats its directory. */
 const xmlMax = { bytes: 48 * 1024 * 1024, factor: 16 };
 
+/** dnf parses paths and dependencies recursively, and crashes on very deep ones. */
+const nameLengthMax = 4096;
+
 type Attributes = Readonly<Record<string, string | number | undefined>>;
 
 /** Writes the elements of one package, within one limit. */
@@ -106,7 +109,10 @@ function dependencies(header: RpmHeader, { element }: XmlWriter): readonly strin
       const [, epoch = "0", ver, rel] = /^(?:(\d+):)?([^-]+)(?:-(.*))?$/s.exec(version) ?? [];
       const flags = ver && comparisons[bits & 0xe];
       const pre = kind === "requires" && (bits & scriptFlags) !== 0 ? 1 : undefined;
-      demand(name !== "", "a dependency has no name");
+      demand(
+        name !== "" && name.length <= nameLengthMax,
+        "a dependency has no name, or one that is too long",
+      );
       return name.startsWith("rpmlib(")
         ? []
         : element("rpm:entry", { name, ...(flags && { flags, epoch, ver, rel }), pre });
@@ -126,6 +132,7 @@ function files(
   return header.texts(tags.baseNames).map((name, i) => {
     const directory = directories[indices?.[i] ?? -1];
     demand(directory !== undefined, "its list of files is damaged");
+    demand(directory.length + name.length <= nameLengthMax, "one of its paths is too long");
     const ghost = ((flags?.[i] ?? 0) & ghostFlag) === 0 ? undefined : "ghost";
     const type = ((modes?.[i] ?? 0) & 0o170000) === 0o040000 ? "dir" : ghost;
     return {

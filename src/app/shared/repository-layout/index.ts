@@ -26,8 +26,8 @@ export {
   tarballsIn,
   withoutFiles,
 } from "./served-indices.ts";
-export type { ClientUsage, RepositoryReader, UsagePlace } from "./usage.ts";
-export { describeUsage, isAptName, isOwnScope } from "./usage.ts";
+export type { ClientUsage, UsagePlace } from "./usage.ts";
+export { describeUsage, isAptName } from "./usage.ts";
 export {
   compareDebianVersions,
   compareRpmVersions,

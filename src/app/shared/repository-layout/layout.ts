@@ -16,6 +16,8 @@ export interface RepositorySettings {
   readonly architectures?: readonly string[] | undefined;
   /** The fingerprint of the GnuPG key with which every job must sign the indices too. */
   readonly gpgKey?: string | undefined;
+  /** The part of that key which signs. Users may lack the newest subkey, which GnuPG would choose. */
+  readonly gpgSubkey?: string | undefined;
 }
 
 /** The file of the settings. */

@@ -1,4 +1,4 @@
-import { keyFileName, markerDirectory, removedDirectory } from "./layout.ts";
+import { keyFileName, markerDirectory } from "./layout.ts";
 
 /** The commands with which the users of one client install from a repository. */
 export interface ClientUsage {
@@ -10,18 +10,12 @@ export interface ClientUsage {
   readonly note?: string;
 }
 
-/** Reads a repository. */
-export interface RepositoryReader {
-  /** Returns the names in a directory; none if it is absent or large. */
-  readonly list: (path: string) => Promise<readonly string[]>;
-  /** Returns the last characters of a file, at least eight; empty if it is absent. */
-  readonly tail: (path: string) => Promise<string>;
-}
-
 /** A repository, as its users reach it. */
-export interface UsagePlace extends RepositoryReader {
+export interface UsagePlace {
   readonly url: string;
-  /** Whether npm and pip must take nothing from elsewhere, as with a mirror or a waiting period. */
+  /** Returns the names in a directory of it; none if that is absent or large. */
+  readonly list: (path: string) => Promise<readonly string[]>;
+  /** Whether npm and pip must take nothing from elsewhere, as under a waiting period. */
   readonly isSelfContained?: boolean;
   /** Default: `stable`, or else the first. */
   readonly suite?: string | undefined;
@@ -39,7 +33,7 @@ export async function describeUsage(given: UsagePlace): Promise<readonly ClientU
   );
   const id = `smalti-${url
     .replace(/^\w+:\/\//, "")
-    .replace(/[^\w.-]+/g, "-")
+    .replace(/[^\w.-]/g, "_")
     .slice(-200)}`;
   const usage: ClientUsage[] = [];
   for (const [format, describe] of clients)
@@ -49,7 +43,7 @@ export async function describeUsage(given: UsagePlace): Promise<readonly ClientU
 }
 
 type Commands = Omit<ClientUsage, "format">;
-/** `id` names the files of a client's settings. No other repository has the same. */
+/** `id` names the files of a client's settings. */
 type Place = UsagePlace & { readonly id: string };
 
 const clients = [
@@ -91,48 +85,24 @@ function rpm({ url, id }: Place): Commands {
   };
 }
 
-/** Whether a publisher has added a package in an npm scope. An imported packument ends with its times. */
-export async function isOwnScope(
-  scope: string,
-  { list, tail }: RepositoryReader,
-): Promise<boolean> {
-  for (const name of (await list(scope)).slice(0, 16))
-    if (/(?<!Z"\})\}$/.test(await tail(`${scope}/${name}/index.json`))) return true;
-  return false;
-}
-
-/** Returns the scopes of the npm packages, if these are the repository's own, and cover all names that it ever had. */
-async function onlyScopes(place: Place): Promise<readonly string[]> {
-  const [present, removed] = [await place.list(""), await place.list(removedDirectory)];
-  for (const path of [...present, ...removed.map((name) => `${removedDirectory}/${name}`)])
-    if (!/(^|\/)@/.test(path) && (await place.list(path)).includes("-")) return [];
-  const scopes = [...new Set([...present, ...removed])].filter((name) => /^@[\w.~-]+$/.test(name));
-  for (const scope of scopes) if (scopes.length > 8 || !(await isOwnScope(scope, place))) return [];
-  return scopes;
-}
-
 /** The address at which a host serves its own names, and sends clients to their usual registry for all others. */
 const orElse = (url: string, usual: string): string =>
   `"${url}/.or$(${usual} | sed -E 's#^([a-z]+)://(.*@)?#/\\1/#; s#/+$##')/.get/"`;
 
 /** The setting stays in the project, so that no later command asks a public registry for these names. */
-async function npm(place: Place): Promise<Commands> {
-  const { url, isSelfContained } = place;
-  const client = "npm or pnpm";
-  const save = (settings: string): string =>
-    `printf '\\n%s\\n' ${settings} >>"$(npm prefix)/.npmrc"`;
-  const scoped = (isSelfContained ? [] : await onlyScopes(place)).map(
-    (scope) => `'${scope}:registry=${url}/'`,
-  );
-  if (scoped.length > 0) return { client, lines: [save(scoped.join(" ")), "npm install PACKAGE"] };
+function npm({ url, isSelfContained }: Place): Commands {
+  const settings = `"registry=$registry"${isSelfContained ? "" : " replace-registry-host=never"}`;
   const lines = [
     `registry=${isSelfContained ? `'${url}/'` : orElse(url, "npm config get registry")}`,
-    save(`"registry=$registry"${isSelfContained ? "" : " replace-registry-host=never"}`),
+    `printf '\\n%s\\n' ${settings} >>"$(npm prefix)/.npmrc"`,
     // A variable of the environment would override the file.
     'npm install --registry "$registry" PACKAGE',
   ];
-  return { client, lines };
+  return { client: "npm or pnpm", lines, ...(!isSelfContained && { note: otherNames(`${url}/`) }) };
 }
+
+const otherNames = (plain: string): string =>
+  `Other packages come from your usual registry. To take nothing from there, use ${plain}`;
 
 /** pip takes the highest version in any index, so the command replaces further indices too. */
 function pip({ url, isSelfContained }: Place): Commands {
@@ -149,6 +119,7 @@ function pip({ url, isSelfContained }: Place): Commands {
   const trusted = host === undefined ? "" : ` --trusted-host '${host}'`;
   return {
     client: "pip",
+    ...(!isSelfContained && { note: otherNames(`${url}/simple/`) }),
     lines: [
       ...index,
       `PIP_EXTRA_INDEX_URL="$index" pip install --index-url "$index"${trusted} PACKAGE`,

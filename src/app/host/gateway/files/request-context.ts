@@ -33,8 +33,6 @@ export interface RequestContext extends TreeExchange {
   readonly onBody?: (body: Buffer) => void;
   readonly listings: Listings;
   readonly pages: FairLimiter;
-  /** Apart from `pages`, since reading the indices for one can take seconds. */
-  readonly packagePages: FairLimiter;
   readonly catalogs: Catalogs;
   readonly pieces: PieceHashes;
   readonly sign: ResponseSigner | undefined;

@@ -39,8 +39,6 @@ import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-locati
 import { findWithdrawn } from "./withdrawn-versions.ts";
 import { refuseIfWithheld, sendNotices } from "./withheld.ts";
 
-/** Pages whose indices are known go on while others wait for theirs. */
-const packagePagesMax = 16;
 const readOnlyMessage =
   "trees support only GET and HEAD. To upload packages with your own tool, run it like this: smalti add TREE --run 'npm publish'";
 
@@ -53,7 +51,7 @@ export function treeRoutes(
   const responses = new BoundedMap<string, FileResponse>(responsesMax, "all");
   const listings = new Listings();
   const pieces = new PieceHashes();
-  const [pages, packagePages] = [new FairLimiter(1), new FairLimiter(packagePagesMax)];
+  const pages = new FairLimiter(1);
   const catalogs = new Catalogs();
   const hot = new HotFiles(server, currentHost);
   let cachedFor: TreeHost | undefined;
@@ -73,7 +71,6 @@ export function treeRoutes(
         hot,
         listings,
         pages,
-        packagePages,
         catalogs,
         pieces,
         request,

@@ -1,6 +1,6 @@
 import { LRUCache } from "lru-cache";
 import type { Steps } from "../../../../core/base/index.ts";
-import { FairLimiter, runInSlices } from "../../../shared/async/index.ts";
+import { FairLimiter, runInSlices, yieldIfDue } from "../../../shared/async/index.ts";
 import type { Catalog } from "../../../shared/packages/index.ts";
 import type { FormatName } from "../../../shared/repository-layout/index.ts";
 import type { File } from "../files/file-headers.ts";
@@ -28,14 +28,14 @@ export interface Overview {
 }
 
 const pageMax = {
-  tables: 512,
+  tables: 256,
   indexBytes: 2 ** 26,
   jsonBytes: 2 ** 23,
   names: 250_000,
   cachedCharacters: 2 ** 27,
 };
 const retryMs = 600_000;
-const unreadable: Catalog = { packages: new Map(), isImported: false, characters: 0 };
+const unreadable: Catalog = { packages: new Map(), characters: 0 };
 
 /** The index of one name, for npm and for pip. */
 export function indicesOfName(repository: ServedRepository, name: string): readonly IndexFile[] {
@@ -50,17 +50,24 @@ export function indicesOfName(repository: ServedRepository, name: string): reado
   });
 }
 
-function aptTables(repository: ServedRepository): readonly IndexFile[] {
-  const below = (paths: readonly string[]): readonly string[] =>
-    paths
-      .slice(0, pageMax.tables)
-      .flatMap((path) =>
-        repository
-          .list(path)
-          .flatMap(({ name, entry }) => (entry.kind === "directory" ? `${path}/${name}` : [])),
-      );
-  const directories = below(below(below(["dists"])));
-  const installer = below(directories.filter((path) => path.endsWith("/debian-installer")));
+async function directoriesBelow(
+  repository: ServedRepository,
+  paths: readonly string[],
+): Promise<readonly string[]> {
+  const found: string[] = [];
+  for (const path of paths) {
+    for (const { name, entry } of found.length < pageMax.tables ? repository.list(path) : [])
+      if (entry.kind === "directory") found.push(`${path}/${name}`);
+    await yieldIfDue();
+  }
+  return found;
+}
+
+async function aptTables(repository: ServedRepository): Promise<readonly IndexFile[]> {
+  const below = (paths: readonly string[]): Promise<readonly string[]> =>
+    directoriesBelow(repository, paths);
+  const directories = await below(await below(await below(["dists"])));
+  const installer = await below(directories.filter((path) => path.endsWith("/debian-installer")));
   return [...directories, ...installer].slice(0, pageMax.tables).flatMap((directory) => {
     const index = `${directory}/${directory.endsWith("/source") ? "Sources" : "Packages"}.gz`;
     const file = repository.file(index);
@@ -131,17 +138,23 @@ export class Catalogs {
 
   /** One thread at a time, in turn for each tree. */
   readonly #parsing = new FairLimiter(1);
+  readonly #collecting = new FairLimiter(1);
 
   async overview(repository: ServedRepository): Promise<Overview> {
     const files = [
-      ...(repository.uses("apt") ? aptTables(repository) : []),
+      ...(repository.uses("apt") ? await aptTables(repository) : []),
       ...(repository.uses("rpm") ? await rpmTables(repository) : []),
     ];
     const tables = await this.read(repository, files);
     const directory = repository.entry("");
     const key = `${directory?.kind === "directory" && directory.root} ${tables.map(({ index }) => index)}`;
-    const names = this.#names.get(key) ?? (await runInSlices(namesIn(repository, tables)));
-    this.#names.set(key, names);
+    const collect = async (): Promise<readonly string[]> => {
+      const found = this.#names.get(key) ?? (await runInSlices(namesIn(repository, tables)));
+      this.#names.set(key, found);
+      return found;
+    };
+    const names =
+      this.#names.get(key) ?? (await this.#collecting.run(repository.place.tree, collect));
     return { names, tables, isPartial: tables.length < files.length };
   }
 

@@ -1,7 +1,7 @@
 // `REPOSITORY/.or/SCHEME/HOST/PATH/.get/NAME` leads npm and pip to the repository for its own names, and to another
 // registry for all others. A client so gets public dependencies, but never a stranger's package under an own name.
 
-import { isOwnScope, removedPath } from "../../../shared/repository-layout/index.ts";
+import { removedPath } from "../../../shared/repository-layout/index.ts";
 import type { PathContext } from "../files/request-context.ts";
 import type { TreeHost } from "../files/tree-host.ts";
 import { parseTreeLocation } from "../files/tree-location.ts";
@@ -15,7 +15,7 @@ const route =
 const installer = /^(npm|pnpm|yarn|pip|uv|bun)\//i;
 const publicIndex = "https://pypi.org/simple";
 
-/** Whether a repository has, or once had, a name. A scope in which a publisher has added packages belongs to it as a whole. */
+/** Whether a repository has, or once had, a name, or has the whole scope of that name. */
 async function isOwn(
   repository: ServedRepository,
   request: string,
@@ -25,7 +25,22 @@ async function isOwn(
   const project = name.toLowerCase().replace(/[-_.]+/g, "-");
   const paths = isPython ? [`files/${project}`, `simple/${project}`] : [`${name}/-`];
   if ([...paths, ...paths.map(removedPath)].some((path) => repository.entry(path))) return true;
-  return scope !== undefined && isOwnScope(scope, repository.reader);
+  return (
+    scope !== undefined &&
+    (repository.entry(removedPath(scope)) !== undefined || isOwnScope(repository, scope))
+  );
+}
+
+/** A scope counts as the repository's own, unless all its packages are known to be imported. */
+async function isOwnScope(repository: ServedRepository, scope: string): Promise<boolean> {
+  const packages = repository.list(scope);
+  for (const { name } of packages) {
+    const file = repository.file(`${scope}/${name}/index.json`);
+    // An imported packument ends with its times.
+    const end = file && (await repository.read(file, Math.max(0, file.size - 4)));
+    if (String(end) !== 'Z"}}') return true;
+  }
+  return packages.length === 0 && repository.entry(scope) !== undefined;
 }
 
 /** A view of an earlier time does not know all names, and its waiting period would mean nothing. */

@@ -1,5 +1,6 @@
 // Selects what the page of a repository shows.
 
+import { yieldIfDue } from "../../../shared/async/index.ts";
 import type { CatalogRow } from "../../../shared/packages/index.ts";
 import { compareDebianVersions, type FormatName } from "../../../shared/repository-layout/index.ts";
 import { type Catalogs, indicesOfName, type Overview, type ReadIndex } from "./catalogs.ts";
@@ -15,10 +16,16 @@ export interface VersionRow extends CatalogRow {
 export interface NamedRows {
   readonly name: string;
   readonly rows: readonly VersionRow[];
-  readonly isImported: boolean;
 }
 
-const rowsMax = 1000;
+/** Where rows come from. */
+export interface RowSource {
+  readonly repository: ServedRepository;
+  readonly catalogs: Catalogs;
+  readonly overview: Overview;
+}
+
+const rowsMax = 500;
 
 /** Returns the first `count` rows of each index, with one row for a file that is in several suites. */
 function rowsOf(name: string, indices: readonly ReadIndex[], count: number): readonly VersionRow[] {
@@ -62,15 +69,7 @@ async function completed(
 /** Returns the rows of some names: with `isBrief`, only the first of each index. */
 export async function readRows(
   names: readonly string[],
-  {
-    repository,
-    catalogs,
-    overview,
-  }: {
-    readonly repository: ServedRepository;
-    readonly catalogs: Catalogs;
-    readonly overview: Overview;
-  },
+  { repository, catalogs, overview }: RowSource,
   isBrief: boolean,
 ): Promise<readonly NamedRows[]> {
   const own = await catalogs.read(
@@ -82,7 +81,8 @@ export async function readRows(
     const indices = own.filter(({ catalog }) => catalog.packages.has(name));
     const all = rowsOf(name, [...overview.tables, ...indices], isBrief ? 1 : rowsMax);
     const rows = await completed(repository, isBrief ? firstOfEachFormat(all) : all);
-    found.push({ name, rows, isImported: indices.every(({ catalog }) => catalog.isImported) });
+    found.push({ name, rows });
+    await yieldIfDue();
   }
   return found;
 }

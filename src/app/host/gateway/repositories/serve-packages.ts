@@ -3,17 +3,16 @@ import {
   type ClientUsage,
   describeUsage,
   keyFileName,
-  type UsagePlace,
 } from "../../../shared/repository-layout/index.ts";
 import { cacheControlFor, urlPath } from "../files/file-headers.ts";
 import type { PathContext } from "../files/request-context.ts";
 import type { TreeLocation } from "../files/tree-location.ts";
-import { runFairly } from "../limits/fair-share.ts";
+import { waitForFairShare } from "../limits/fair-share.ts";
 import { type InstallSection, packagePage, packagesPage } from "../pages/package-pages.ts";
 import { pagePolicy } from "../pages/page.ts";
 import { refusePath } from "../pages/refusal-page.ts";
 import { baseUrlFor } from "../references.ts";
-import { type NamedRows, readRows, searchNames } from "./package-rows.ts";
+import { type RowSource, readRows, searchNames } from "./package-rows.ts";
 import { ServedRepository } from "./served-repository.ts";
 import { fingerprintFor } from "./signing-key.ts";
 
@@ -28,19 +27,16 @@ export function isFromBrowser({ headers: { accept = "" } }: FastifyRequest): boo
 export async function usageOf(
   { host, request, path }: PathContext,
   location: TreeLocation,
-  options: Pick<UsagePlace, "isSelfContained" | "suite"> = {},
+  suite?: string,
 ): Promise<readonly ClientUsage[]> {
   const [base, repository] = [baseUrlFor(host, request), ServedRepository.at(host, location)];
   if (base === undefined || repository === undefined) return [];
   return describeUsage({
     url: base + urlPath(path.split("/").filter(Boolean)),
-    ...repository.reader,
-    suite: options.suite,
+    list: async (below) => repository.list(below).map(({ name }) => name),
+    suite,
     isSelfContained:
-      options.isSelfContained === true ||
-      location.isPinned ||
-      location.delayed !== undefined ||
-      host.fetchNode !== undefined,
+      location.isPinned || location.delayed !== undefined || host.fetchNode !== undefined,
   });
 }
 
@@ -83,11 +79,12 @@ export async function tryServePackages(
   reply.header("vary", [reply.getHeader("vary"), "accept"].filter(Boolean).join(", "));
   if (!isFromBrowser(request) || queryOf(request, "files") !== undefined) return false;
   const name = queryOf(request, "package");
-  const page = await runFairly(request, context.packagePages, () =>
-    name === undefined
-      ? listPage(context, location, repository)
-      : namePage(context, location, { repository, name }),
-  );
+  const overview = await context.catalogs.overview(repository);
+  await waitForFairShare(request);
+  const source = { repository, overview, catalogs: context.catalogs };
+  const page = await (name === undefined
+    ? listPage(context, location, source)
+    : namePage(context, location, { ...source, name }));
   if (page === undefined)
     refusePath(context, { status: 404, code: "NOT_FOUND", message: `there is no package ${name}` });
   else send(reply, location, page);
@@ -121,31 +118,19 @@ function withFingerprints(
   );
 }
 
-/** The users of a mirror expect all packages from it. */
-const isMirror = (packages: readonly NamedRows[]): boolean =>
-  packages.some(({ rows }) => rows.some(({ format }) => format === "npm" || format === "python")) &&
-  packages.every(({ isImported }) => isImported);
-
 async function listPage(
   context: PathContext,
   location: TreeLocation,
-  repository: ServedRepository,
+  source: RowSource,
 ): Promise<string> {
-  const { request, catalogs } = context;
-  const overview = await catalogs.overview(repository);
+  const [{ request }, { repository, overview }] = [context, source];
   const find = queryOf(request, "find") ?? "";
   const matches = searchNames(overview.names, find);
   const pages = Math.max(1, Math.ceil(matches.length / namesPerPage));
   const page = Math.min(pages, Math.max(1, Math.trunc(Number(queryOf(request, "page"))) || 1));
   const names = matches.slice((page - 1) * namesPerPage, page * namesPerPage);
-  const packages = await readRows(names, { repository, catalogs, overview }, true);
-  // The commands must not depend on the search.
-  const sample = await readRows(
-    overview.names.slice(0, namesPerPage),
-    { repository, catalogs, overview },
-    true,
-  );
-  const usage = await usageOf(context, location, { isSelfContained: isMirror(sample) });
+  const packages = await readRows(names, source, true);
+  const usage = await usageOf(context, location);
   return packagesPage({
     ...frameOf(context),
     install: await withFingerprints(repository, usage),
@@ -159,16 +144,15 @@ async function listPage(
 async function namePage(
   context: PathContext,
   location: TreeLocation,
-  { repository, name }: { readonly repository: ServedRepository; readonly name: string },
+  { name, ...source }: RowSource & { readonly name: string },
 ): Promise<string | undefined> {
-  const { catalogs } = context;
-  const overview = await catalogs.overview(repository);
+  const { repository, overview } = source;
   if (!overview.names.includes(name)) return undefined;
-  const packages = await readRows([name], { repository, catalogs, overview }, false);
+  const packages = await readRows([name], source, false);
   const rows = packages[0]?.rows ?? [];
   const suites = rows.flatMap((row) => row.suites);
   const suite = suites.includes("stable") ? "stable" : suites[0];
-  const usage = await usageOf(context, location, { isSelfContained: isMirror(packages), suite });
+  const usage = await usageOf(context, location, suite);
   const own = usage.filter((one) => rows.some(({ format }) => format === one.format));
   return packagePage({
     ...frameOf(context),

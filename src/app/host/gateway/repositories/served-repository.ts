@@ -1,6 +1,6 @@
 import type { Entry, NamedEntry } from "../../../../core/mirror/index.ts";
 import { readAll } from "../../../shared/http/index.ts";
-import { markerDirectory, type RepositoryReader } from "../../../shared/repository-layout/index.ts";
+import { markerDirectory } from "../../../shared/repository-layout/index.ts";
 import type { File } from "../files/file-headers.ts";
 import { readerFor, type TreeHost } from "../files/tree-host.ts";
 import type { TreeLocation } from "../files/tree-location.ts";
@@ -67,16 +67,6 @@ export class ServedRepository {
       end - start,
       file.digest,
     );
-  }
-
-  get reader(): RepositoryReader {
-    return {
-      list: async (path) => this.list(path).map(({ name }) => name),
-      tail: async (path) => {
-        const file = this.file(path);
-        return file ? String(await this.read(file, Math.max(0, file.size - 8))) : "";
-      },
-    };
   }
 
   /** Returns the beginning of a text; empty without such a file. */

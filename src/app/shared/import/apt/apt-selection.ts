@@ -6,6 +6,8 @@ import { fieldOf, type Stanza } from "./deb822.ts";
 
 interface Relation {
   readonly name: string;
+  /** As in `lib:i386`. */
+  readonly architecture: string | undefined;
   readonly operator: string | undefined;
   readonly version: string;
 }
@@ -34,9 +36,14 @@ const signs: Readonly<Record<string, readonly number[]>> = {
 };
 
 function parseRelation(text: string): Relation {
-  const [, name = "", operator, version = ""] =
-    /^([^\s:(=]*)(?::[\w-]+)?\s*(?:\(?\s*([<=>]+)\s*([^\s)]+))?/.exec(text.trim()) ?? [];
-  return { name, operator, version };
+  const [, name = "", qualifier, operator, version = ""] =
+    /^([^\s:(=]*)(?::([\w-]+))?\s*(?:\(?\s*([<=>]+)\s*([^\s)]+))?/.exec(text.trim()) ?? [];
+  return {
+    name,
+    architecture: /^(any|native)$/.test(qualifier ?? "") ? undefined : qualifier,
+    operator,
+    version,
+  };
 }
 
 function satisfies(offered: string, { operator, version }: Relation): boolean {
@@ -119,11 +126,16 @@ export class AptSelection {
   /** Of several alternatives, apt takes the first that it can install. */
   #closure(roots: readonly Package[], machine: string, missing: Set<string>): ReadonlySet<Package> {
     const chosen = new Set(roots.filter((one) => runsOn(one, machine)));
-    for (const { needs } of chosen)
+    for (const { needs, architecture } of chosen)
       for (const alternatives of needs.split(",").filter((text) => text.trim() !== "")) {
         const relations = alternatives.split("|").map(parseRelation);
         const found = relations
-          .map((one) => this.#offering(one, machine))
+          .map((one) =>
+            this.#offering(
+              one,
+              one.architecture ?? (architecture === "all" ? machine : architecture),
+            ),
+          )
           .find((all) => all.length > 0);
         if (found === undefined) missing.add(relations[0]?.name ?? "");
         for (const one of found ?? []) chosen.add(one);
