@@ -80,6 +80,11 @@ describe("add --run", () => {
       assert.equal(await shown(tree), "1.0");
       await put(wheel, wheelOf("w", "1.0", "Summary: rebuilt\n"));
       await failureOf(shell(`smalti add ${tree} --run '${tool} ${wheel}'`), 1, /exists with other/);
+      await failureOf(
+        shell(`smalti add ${tree} --run '${tool} ${wheel}; true'`),
+        9,
+        /VERSION_EXISTS/,
+      );
     });
 
   test("nothing is added without the token, after a failure, or behind smalti's back", async () => {

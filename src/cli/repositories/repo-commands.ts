@@ -82,8 +82,9 @@ function settingsCommands(repo: Command): void {
     .option("--gpg-key <key>", "GnuPG key that its users trust (default: SMALTI_GPG_KEY)")
     .option("--no-gpg-key", "its users have the key of the writers")
     .action(async (directory: string, tree: string, flags: Flags) => {
-      const gpgKey = flags.gpgKey ?? (process.env["SMALTI_GPG_KEY"] || undefined);
       const archive = await readArchive(directory, printStderr);
+      const usual = archive.signatures.size > 0 ? process.env["SMALTI_GPG_KEY"] : undefined;
+      const gpgKey = flags.gpgKey ?? (usual || undefined);
       await edit(tree, flags, (at) => compareAdoption(archive, at, gpgKey));
     });
 }

@@ -181,6 +181,79 @@ describe("any sequence of edits", () => {
     assert.deepEqual(exported.sort(), [...paths].sort(), `seed ${seed}: ${story.join("; ")}`);
   }
 
+  /** What a rollback must bring back: the entries, the records of removals, and the fields of each suite. */
+  async function stateOf(tree: string) {
+    const files = await update.openRepository(open().client, tree);
+    const paths = [...(await files.leaves("")).keys()];
+    const fields = new Map<string, string>();
+    for (const path of paths.filter((one) => one.endsWith("/Release")))
+      fields.set(
+        path,
+        String(await files.read(path))
+          .match(/^(Origin|Label|Suite|Architectures):.*/gm)
+          ?.join() ?? "",
+      );
+    const records = paths.filter((path) => path.startsWith(".removed/"));
+    return {
+      height: files.place.head?.height,
+      listed: await listedPackages(files),
+      records,
+      fields,
+    };
+  }
+
+  test("can be rolled back, also past the removal of suites and of the repository", async () => {
+    const random = new Prng(1);
+    const pick = <T>(all: readonly T[]): T => all[random.below(all.length)] ?? assert.fail();
+    const options = {
+      trust: open().trust,
+      signer: (await loadKeyFile(net().testnet.publisherKey)).signer,
+      onWarning: () => undefined,
+    };
+    const send = (one: update.TreeUpdate) => update.updateTree(sessionOf(options), one);
+    const add = async (name: "deb" | "npm"): Promise<unknown> => {
+      const [file, bytes] = builders[name](pick(versions), "a");
+      await put(at("back", file), bytes);
+      return update.addPackages([at("back", file)], "back", {
+        ...options,
+        suite: pick(suites),
+        label: `${random.below(99)}`,
+      });
+    };
+    const remove = (path: string) => send(update.removalUpdate([path], { maxDelete: 1 }));
+    const steps = [
+      () => add("deb"),
+      () => add("deb"),
+      () => add("npm"),
+      () => update.removePackages("back", { ...options, packages: [pick(["deb", "npm"])] }),
+      () => remove(`back/dists/${pick(suites)}`),
+      () => remove("back").then(() => add("npm")),
+    ];
+    await add("deb");
+    const past = [await stateOf("back")];
+    for (let i = 0; i < draws(10, 40, 1000); i++) {
+      for (let n = 0; n < 2; n++) {
+        await pick(steps)().catch((error) => assert.equal(codeOf(error), "NOT_FOUND", error));
+        past.push(await stateOf("back"));
+      }
+      const [old, before] = [pick(past), await stateOf("back")];
+      await send(update.rollbackUpdate("back", `${old.height}`, { maxDelete: 1 }));
+      const now = await stateOf("back");
+      assert.deepEqual(now.listed, old.listed, `round ${i}`);
+      assert.deepEqual(
+        old.records.filter((path) => !now.records.includes(path)),
+        [],
+        `round ${i}`,
+      );
+      for (const [path, fields] of old.fields)
+        assert.equal(
+          now.fields.get(path),
+          before.fields.get(path) ?? fields,
+          `round ${i}: ${path}`,
+        );
+    }
+  });
+
   test("leaves the entries that a model has, and only served files in the indices", async () => {
     for (let seed = 1; seed <= draws(2, 6, 200); seed++) await walk(seed);
   });

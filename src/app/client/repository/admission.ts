@@ -50,6 +50,8 @@ export class Admission {
   readonly #members = new Map<string, Member>();
   /** The index that lists a name, by scope and name. Bound: the same. */
   readonly #homes = new Map<string, string>();
+  /** The directory of each named suite. Bound: the packages of one command. */
+  readonly #suites = new Map<string, string>();
   /** The new entries of npm and Python, by index. Bound: the packages of one command. */
   readonly #merged = new Map<string, Map<string, string>>();
 
@@ -106,7 +108,9 @@ export class Admission {
   async #resolve(index: string): Promise<string> {
     if (!aptFormat.indexPath.test(index)) return index;
     const { suite, component, table } = aptPlaceOf(index);
-    return `dists/${await resolveSuite(this.#edit, suite)}/${component}/${table}`;
+    const directory = this.#suites.get(suite) ?? (await resolveSuite(this.#edit, suite));
+    this.#suites.set(suite, directory);
+    return `dists/${directory}/${component}/${table}`;
   }
 
   /** Returns the entry that a package gets. Throws VERSION_EXISTS, TAKEN_DOWN, BAD_PACKAGE or KIND_CHANGED, and then has changed nothing. */

@@ -230,6 +230,8 @@ class ArchiveReader {
     const { file } = await this.#content(primary);
     for (const entry of (await readIndex([file])).split("<package ").slice(1))
       await this.#readRpm(entry);
+    if (existsSync(this.#at(`${path}.key`)))
+      this.files.set(`${path}.key`, await this.#content(`${path}.key`));
     const further = furtherLists(repomd);
     for (const one of further.flatMap(locationsIn)) this.files.set(one, await this.#content(one));
     return further;

@@ -43,7 +43,7 @@ export function compareAdoption(
 
 /** The users of a signed archive must keep getting a signature that they accept. */
 async function chooseSigner(
-  { signatures }: AdoptedArchive,
+  { signatures, suites }: AdoptedArchive,
   gpgKey: string | false | undefined,
   { edit, remote }: { readonly edit: RepositoryEdit; readonly remote: Remote },
 ): Promise<void> {
@@ -56,6 +56,10 @@ async function chooseSigner(
   await chooseGpgKey(edit, gpgKey);
   if (gpgKey === false) return refuseUnsigned([...signatures.keys()], edit, remote);
   const fingerprint = await secretFingerprint(gpgKey);
+  for (const name of [...suites.keys()].filter((one) => !signatures.has(`dists/${one}/Release`)))
+    remote.warn(
+      `warning: the unsigned suite ${name} gets a signature; apt warns its users until they have the key`,
+    );
   const keys = new Set<string>();
   for (const [path, files] of signatures) {
     const signers = await signersOf(files);

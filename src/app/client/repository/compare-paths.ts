@@ -17,6 +17,7 @@ import { type ManagedPath, ManagedPaths } from "./managed-paths.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import { findRepository, RepositoryFiles } from "./repository-files.ts";
 import { Rollback } from "./rollback.ts";
+import { restoreRecords } from "./rollback-headers.ts";
 
 /** The differences that a command would make in a repository, by their paths in it. */
 type Differences = ReadonlyMap<string, OrderedDifference>;
@@ -137,6 +138,7 @@ export function compareRollback(
         new ManagedPaths(edit.files, old),
         into,
       );
+      await restoreRecords(edit, differences);
       await new Rollback(edit, old, remote.warn).run(managed, (path) =>
         isExcluded(edit.files.inTree(path)),
       );

@@ -106,9 +106,12 @@ export class FolderAdmission {
           .join(", ")} all join the suite stable; to make each folder a suite, add --suite-folders`,
       );
     const suites = new Map<string, string>();
+    const directories = new Map<string, string>();
     for (const path of debian) {
       const name = this.#hasSuiteFolders ? folderOf(path) : "stable";
-      suites.set(path, isAptName(name) ? await resolveSuite(edit, name) : name);
+      if (!directories.has(name) && isAptName(name))
+        directories.set(name, await resolveSuite(edit, name));
+      suites.set(path, directories.get(name) ?? name);
     }
     return suites;
   }

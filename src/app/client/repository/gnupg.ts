@@ -67,7 +67,7 @@ export async function signText(
   if (isOk) return output;
   throw new CodedError(
     "UNSIGNABLE",
-    `gpg cannot sign with ${key}: ${errors}\nIf the key has a passphrase, let gpg-agent have it first: sign any file with it, or use gpg-preset-passphrase`,
+    `gpg cannot sign with ${key}: ${errors}\nIf the key has expired, extend it. If it has a passphrase, let gpg-agent have it first: sign any file with it, or use gpg-preset-passphrase`,
   );
 }
 

@@ -10,6 +10,8 @@ import {
   type PackageFormat,
   packageFormats,
   type RepositoryView,
+  readSuites,
+  type Suite,
 } from "../../shared/packages/index.ts";
 import { markerDirectory } from "../../shared/repository-layout/index.ts";
 
@@ -86,10 +88,15 @@ async function searchesFor(
   return searches;
 }
 
-/** Returns the directory of a suite, which a link may name. Throws USAGE for another link. */
+/** Returns the directory of a suite, which a link or its `Release` may give another name. Throws USAGE for another link. */
 export async function resolveSuite(view: RepositoryView, name: string): Promise<string> {
   const entry = await view.entry(`dists/${name}`);
-  if (entry?.kind !== "link") return name;
+  if (entry === undefined) {
+    const isNamed = ({ fields }: Suite): boolean =>
+      [fields.get("Suite"), fields.get("Codename")].includes(name);
+    return [...(await readSuites(view))].find(([, suite]) => isNamed(suite))?.[0] ?? name;
+  }
+  if (entry.kind !== "link") return name;
   if (/^\w[\w.+-]*$/.test(entry.target)) return entry.target;
   throw new CodedError(
     "USAGE",

@@ -111,7 +111,8 @@ async function requireSuite(
       `${files.address} is no package repository; to create one, see: smalti add --help`,
     );
   const suites = (await files.list("dists")).filter((one) => one !== "superseded");
-  if (name === undefined || suites.includes(name)) return name && resolveSuite(files, name);
+  const directory = name && (await resolveSuite(files, name));
+  if (directory === undefined || suites.includes(directory)) return directory;
   throw new CodedError(
     "NOT_FOUND",
     `there is no suite ${JSON.stringify(name)}; the repository has: ${suites.join(", ") || "none"}`,

@@ -6,6 +6,7 @@ import { detached, readListings } from "./listings.ts";
 import type { ManagedPath } from "./managed-paths.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
+import { restoreHeaders } from "./rollback-headers.ts";
 
 /** Brings packages and index entries of an old state back. */
 export class Rollback {
@@ -29,6 +30,7 @@ export class Rollback {
         own.map((index) => [index, format] as const),
       ),
     );
+    await restoreHeaders(this.#edit, this.#old, [...indices.keys()]);
     for (const [index, format] of indices)
       await this.#restoreIndex(
         index,

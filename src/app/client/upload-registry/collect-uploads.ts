@@ -31,6 +31,8 @@ export async function collectUploads(
   try {
     const env = await clientEnvironment({ url: registry.url, token }, options.directory);
     await runShell(command, env, options);
+    // A script may go on after an error.
+    if (registry.refusal() !== undefined) throw registry.refusal();
   } finally {
     await registry.close();
   }

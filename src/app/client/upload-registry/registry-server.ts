@@ -11,6 +11,8 @@ import type { Uploads } from "./uploads.ts";
 /** A registry that is listening. */
 interface Registry {
   readonly url: string;
+  /** The first package that it has refused. */
+  readonly refusal: () => unknown;
   close(): Promise<void>;
 }
 
@@ -54,6 +56,7 @@ export async function startRegistry(
     warn(message);
     return new CodedError("BLOCKED", message);
   };
+  let refusal: unknown;
   const respond = async (request: IncomingMessage): Promise<object> => {
     const { host, pathname } = new URL((request.url ?? "").replace(/^\/+/, "/"), `http://${own}`);
     if (host !== own) throw blocked(host);
@@ -63,6 +66,7 @@ export async function startRegistry(
     return (
       isForm ? receivePython(request, uploads) : respondToNpm(request, pathname, uploads)
     ).catch((error: unknown) => {
+      if (/^(BAD_PACKAGE|VERSION_EXISTS)$/.test(codeOf(error))) refusal ??= error;
       // Some tools show no reason.
       if (request.method !== "GET") warn(`refused an upload: ${messageOf(error)}`);
       throw error;
@@ -84,6 +88,7 @@ export async function startRegistry(
   });
   return {
     url: `http://${own}/`,
+    refusal: () => refusal,
     close: async () => {
       const closed = once(server.close(), "close");
       server.closeAllConnections();

@@ -1,6 +1,7 @@
 // What the page of a repository shows of one index.
 
 import { tryReadPage } from "../import/index.ts";
+import { debianSortKey } from "../repository-layout/index.ts";
 import { AptTable } from "./apt-table.ts";
 import { BlockGzip } from "./block-gzip.ts";
 import { formatOfIndex } from "./formats.ts";
@@ -22,6 +23,8 @@ export interface CatalogRow {
   readonly path: string;
   readonly timeMs?: number | undefined;
   readonly marks: readonly string[];
+  /** For Debian packages, which several indices list: a host sorts by this text, and compares no versions. */
+  readonly order: string;
 }
 
 /** The packages of an index. */
@@ -30,6 +33,8 @@ export interface Catalog {
   readonly packages: ReadonlyMap<string, string>;
   readonly characters: number;
 }
+
+type Row = Omit<CatalogRow, "order">;
 
 const catalogMax = {
   rowsPerName: 500,
@@ -61,22 +66,24 @@ function* entriesOf(
 }
 
 /** Positive for what clients prefer to a higher version. */
-const rankOf = ({ marks }: CatalogRow): number =>
+const rankOf = ({ marks }: Row): number =>
   Number(marks.includes("latest")) - Number(marks.includes("yanked"));
 
-function linesOf(format: PackageFormat, rows: CatalogRow[]): string {
+function linesOf(format: PackageFormat, rows: Row[]): string {
   rows.sort((a, b) => format.compareVersions(b.version, a.version));
   const chosen = rows.reduce((best, row) => (rankOf(row) > rankOf(best) ? row : best));
   return [chosen, ...rows.filter((row) => row !== chosen)]
     .slice(0, catalogMax.rowsPerName)
-    .map((row) => JSON.stringify(row))
+    .map((row) =>
+      JSON.stringify({ ...row, order: format.name === "apt" ? debianSortKey(row.version) : "" }),
+    )
     .filter((line) => line.length <= catalogMax.rowCharacters)
     .join("\n");
 }
 
 function readCatalog(source: CatalogSource): Catalog {
   const format = formatOfIndex(source.index);
-  const byName = new Map<string, CatalogRow[]>();
+  const byName = new Map<string, Row[]>();
   for (const [path, text] of entriesOf(format, source)) {
     const { name, version, architecture, summary, timeMs, marks } = format.describe(path, text);
     const row = {

@@ -32,4 +32,5 @@ export {
   compareDebianVersions,
   compareRpmVersions,
   compareSemanticVersions,
+  debianSortKey,
 } from "./version-order.ts";

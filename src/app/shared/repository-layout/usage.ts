@@ -86,8 +86,11 @@ function rpm({ url, id }: Place): Commands {
 }
 
 /** The address at which a host serves its own names, and sends clients to their usual registry for all others. */
-const orElse = (url: string, usual: string): string =>
-  `"${url}/.or$(${usual} | sed -E 's#^([a-z]+)://(.*@)?#/\\1/#; s#/+$##')/.get/"`;
+function orElse(url: string, usual: string): string {
+  // The usual registry is this address if the command has run before.
+  const unwrap = `s#^${url.replace(/[+[\]]/g, "\\$&")}/.or(.*)/.get/#\\1#`;
+  return `"${url}/.or$(${usual} | sed -E '${unwrap}; s#^([a-z]+)://(.*@)?#/\\1/#; s#/+$##')/.get/"`;
+}
 
 /** The setting stays in the project, so that no later command asks a public registry for these names. */
 function npm({ url, isSelfContained }: Place): Commands {

@@ -25,6 +25,19 @@ function compareWith(compare: (a: string, b: string) => number, ...both: [string
 const debianKey = (text: string): string =>
   `${text.replace(/[^A-Za-z]/g, (one) => (one === "~" ? "\0" : `\u00ff${one}`))}\u0001`;
 
+/** Returns a text that sorts like a Debian version, except that equal versions may get different texts. */
+export function debianSortKey(version: string): string {
+  const [, epoch = "", ...parts] = /^(?:(\d+):)?(.*?)(?:-([^-]*))?$/s.exec(version) ?? [];
+  const number = (digits: string): string =>
+    digits.replace(/^0*(.*)/, (_, rest: string) => String.fromCharCode(rest.length) + rest);
+  const keyOf = (part = ""): string =>
+    `${part
+      .split(/(\d+)/)
+      .map((text, i) => (i % 2 === 0 ? debianKey(text) : number(text)))
+      .join("")}\0\u0001`;
+  return number(epoch) + parts.map((part) => keyOf(part || "0")).join("");
+}
+
 function compareDebianParts(...both: [string, string]): number {
   const [a = [], b = []] = both.map((text) => text.split(/(\d+)/));
   for (let i = 0; i < Math.max(a.length, b.length); i += 2) {

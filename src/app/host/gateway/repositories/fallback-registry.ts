@@ -10,7 +10,7 @@ import { ServedRepository } from "./served-repository.ts";
 
 /** The other registry may be such an address itself. */
 const route =
-  /^(.{1,512}?)(\/simple)?\/\.or(?:\/(https?)\/([\w.:[\]-]{1,300}(?:\/[!-~]{0,512})?))?\/\.get\/(.+)$/;
+  /^(.{1,512}?)\/\.or(?:\/(https?)\/([\w.:[\]-]{1,300}(?:\/[!-~]{0,512})?))?\/\.get\/(.+)$/;
 /** A browser must not follow a link through a mirror to any site. */
 const installer = /^(npm|pnpm|yarn|pip|uv|bun)\//i;
 const publicIndex = "https://pypi.org/simple";
@@ -54,6 +54,20 @@ async function newestRepository(
     : ServedRepository.at(host, location);
 }
 
+/** The parts of such an address. `other` is empty if it names no registry. */
+interface Address extends Readonly<Record<"base" | "root" | "other" | "rest", string>> {
+  readonly isPython: boolean;
+}
+
+function parseAddress(rawPath: string, agent: string): Address | undefined {
+  if (!rawPath.includes("/.or/") || !installer.test(agent)) return undefined;
+  const [, base, scheme, registry, rest = ""] = route.exec(rawPath) ?? [];
+  if (base === undefined) return undefined;
+  const isPython = /^(pip|uv)/i.test(agent);
+  const [root, usual] = isPython ? [base.replace(/\/simple$/, ""), publicIndex] : [base, ""];
+  return { base, root, rest, isPython, other: scheme ? `${scheme}://${registry}` : usual };
+}
+
 /** Responds if the path is such an address. */
 export async function tryRedirectToRegistry({
   host,
@@ -61,14 +75,13 @@ export async function tryRedirectToRegistry({
   reply,
   rawPath,
 }: Pick<PathContext, "host" | "request" | "reply" | "rawPath">): Promise<boolean> {
-  if (!rawPath.includes("/.or/") || !installer.test(request.headers["user-agent"] ?? ""))
-    return false;
-  const [, root = "", simple = "", scheme, registry, rest = ""] = route.exec(rawPath) ?? [];
-  const other = scheme === undefined ? simple && publicIndex : `${scheme}://${registry}`;
-  const repository = root === "" ? undefined : await newestRepository(host, root);
-  if (!repository?.uses(simple ? "python" : "npm")) return false;
-  const stays = other === "" || (await isOwn(repository, decodeURIComponent(rest), simple !== ""));
-  const own = referenceTo(`${root}${simple}/${rest}`, { from: rawPath, host });
+  const address = parseAddress(rawPath, request.headers["user-agent"] ?? "");
+  if (address === undefined) return false;
+  const { base, root, other, rest, isPython } = address;
+  const repository = await newestRepository(host, root);
+  if (!repository?.uses(isPython ? "python" : "npm")) return false;
+  const stays = other === "" || (await isOwn(repository, decodeURIComponent(rest), isPython));
+  const own = referenceTo(`${base}/${rest}`, { from: rawPath, host });
   reply.header("cache-control", "no-store").redirect(stays ? own : `${other}/${rest}`, 307);
   return true;
 }

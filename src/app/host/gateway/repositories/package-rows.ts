@@ -1,8 +1,7 @@
 // Selects what the page of a repository shows.
 
-import { yieldIfDue } from "../../../shared/async/index.ts";
 import type { CatalogRow } from "../../../shared/packages/index.ts";
-import { compareDebianVersions, type FormatName } from "../../../shared/repository-layout/index.ts";
+import type { FormatName } from "../../../shared/repository-layout/index.ts";
 import { type Catalogs, indicesOfName, type Overview, type ReadIndex } from "./catalogs.ts";
 import type { ServedRepository } from "./served-repository.ts";
 
@@ -23,28 +22,32 @@ export interface RowSource {
   readonly repository: ServedRepository;
   readonly catalogs: Catalogs;
   readonly overview: Overview;
+  /** Resolves when the visitor may use the event loop again. */
+  readonly pause: () => Promise<void>;
 }
 
-const rowsMax = 500;
+/** The lines that are read for one name, whatever its indices hold. There are fewer indices than that. */
+const linesMax = 1000;
 
-/** Returns the first `count` rows of each index, with one row for a file that is in several suites. */
-function rowsOf(name: string, indices: readonly ReadIndex[], count: number): readonly VersionRow[] {
-  const rows = new Map<string, VersionRow>();
-  for (const { format, index, catalog } of indices)
-    for (const line of rows.size < rowsMax
-      ? (catalog.packages.get(name)?.split("\n", count) ?? [])
-      : []) {
-      const row = JSON.parse(line) as CatalogRow;
-      const suites = new Set(rows.get(row.path)?.suites);
-      if (format === "apt") suites.add(index.split("/")[1] ?? "");
-      rows.set(row.path, { ...row, format, suites: [...suites] });
+/** Returns up to `count` rows of each index, with one row for a file that is in several suites. */
+export function rowsOf(
+  name: string,
+  indices: readonly Omit<ReadIndex, "file">[],
+  count: number,
+): readonly VersionRow[] {
+  const listing = indices.filter(({ catalog }) => catalog.packages.has(name));
+  const share = Math.min(count, Math.floor(linesMax / listing.length));
+  const rows = new Map<string, VersionRow & { readonly suites: string[] }>();
+  for (const { format, index, catalog } of listing)
+    for (const line of catalog.packages.get(name)?.split("\n", share) ?? []) {
+      const parsed = JSON.parse(line) as CatalogRow;
+      const row = rows.get(parsed.path) ?? { ...parsed, format, suites: [] as string[] };
+      if (format === "apt") row.suites.push(index.split("/")[1] ?? "");
+      rows.set(row.path, row);
     }
-  const all = [...rows.values()];
-  const debian = all.filter(({ format }) => format === "apt");
-  return [
-    ...debian.sort((a, b) => compareDebianVersions(b.version, a.version)),
-    ...all.filter(({ format }) => format !== "apt"),
-  ];
+  return Array.from(rows.values(), (row) => ({ ...row, suites: [...new Set(row.suites)] })).sort(
+    (a, b) => Number(a.order < b.order) - Number(a.order > b.order),
+  );
 }
 
 /** Adds what only the files tell: the time of a Debian package, and the summary of a Python package. */
@@ -69,7 +72,7 @@ async function completed(
 /** Returns the rows of some names: with `isBrief`, only the first of each index. */
 export async function readRows(
   names: readonly string[],
-  { repository, catalogs, overview }: RowSource,
+  { repository, catalogs, overview, pause }: RowSource,
   isBrief: boolean,
 ): Promise<readonly NamedRows[]> {
   const own = await catalogs.read(
@@ -77,12 +80,13 @@ export async function readRows(
     names.flatMap((name) => indicesOfName(repository, name)),
   );
   const found: NamedRows[] = [];
+  await pause();
   for (const name of names) {
     const indices = own.filter(({ catalog }) => catalog.packages.has(name));
-    const all = rowsOf(name, [...overview.tables, ...indices], isBrief ? 1 : rowsMax);
+    const all = rowsOf(name, [...overview.tables, ...indices], isBrief ? 1 : linesMax);
     const rows = await completed(repository, isBrief ? firstOfEachFormat(all) : all);
     found.push({ name, rows });
-    await yieldIfDue();
+    await pause();
   }
   return found;
 }

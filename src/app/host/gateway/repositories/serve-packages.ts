@@ -81,7 +81,12 @@ export async function tryServePackages(
   const name = queryOf(request, "package");
   const overview = await context.catalogs.overview(repository);
   await waitForFairShare(request);
-  const source = { repository, overview, catalogs: context.catalogs };
+  const source = {
+    repository,
+    overview,
+    catalogs: context.catalogs,
+    pause: () => waitForFairShare(request),
+  };
   const page = await (name === undefined
     ? listPage(context, location, source)
     : namePage(context, location, { ...source, name }));
