@@ -62,7 +62,7 @@ const { values, positionals } = parseArgs({
     only: { type: "string" },
   },
 });
-// Node 20 reads all these certificates at each start, which takes twice as long as the start itself. Nothing here needs them.
+// Reading these certificates slows down a start. Nothing here needs them.
 delete process.env["NODE_EXTRA_CA_CERTS"];
 const isSmall = values.small;
 const MiB = 2 ** 20;

@@ -96,7 +96,7 @@ const unused = {
 
 /**
  * Node evaluates all exports of a built-in module that is imported, but only the used ones if it is required. For these
- * two, that is a second HTTP client and all root certificates: a tenth of the startup time on Node 22 and later.
+ * two, that is a second HTTP client and all root certificates: a tenth of the startup time.
  */
 const required = {
   name: "required",
@@ -184,7 +184,7 @@ const forNode = {
   ...shared,
   outdir: out,
   platform: "node",
-  target: "node20",
+  target: "node26",
   external: Object.keys(read("package.json").dependencies),
   // Globals that CommonJS packages expect.
   banner: {

@@ -10,8 +10,8 @@ const tiers = ["quick", "ci", "long"];
  */
 const knownTraits = ["exclusive", "own-process"];
 
-/** The oldest and the newest version in the range that `engines` promises. */
-const [oldestNode, newestNode] = ["20.19.0", "26"];
+/** The oldest version that `engines` promises. */
+const oldestNode = "26.0.0";
 
 /** Installs all missing tools. One early installation takes far less time than one for each test. */
 const tools = "clients/tools";
@@ -58,8 +58,7 @@ const computed = {
   takes: isComputed,
   isBackground: true,
 };
-/** It always runs on the installed Node. */
-const packaged = { title: "the package, installed", takes: isPackaged, node: undefined };
+const packaged = { title: "the package, installed", takes: isPackaged };
 const real = {
   title: "real processes, sockets and disks; real, unmodified clients",
   takes: (file) => !isExclusive(file),
@@ -95,15 +94,13 @@ function checkSuites(files) {
 
 function ciSuites(files, processors) {
   const isIncluded = ({ tier, isRepeated }) => tier === "ci" || (tier === "quick" && isRepeated);
-  const suites = distribute(files.filter(isIncluded), [
+  return distribute(files.filter(isIncluded), [
     { ...computed, concurrency: processors },
     { ...units, cachesCode: true },
     packaged,
     real,
     exclusive,
   ]);
-  // `npm test` has run on the installed Node. These run on the newest, which takes a quarter less time.
-  return suites.map((suite) => ({ node: newestNode, ...suite }));
 }
 
 function longSuites(files) {
@@ -111,17 +108,15 @@ function longSuites(files) {
   const isLater = (file) => isIn("story")(file) || isPackaged(file) || isLoop(file);
   const earlier = distribute(
     files.filter((file) => !isLater(file)),
-    [units, { title: "simulated worlds", takes: isIn("sim"), flags: [] }, real, exclusive],
+    [units, { title: "simulated worlds", takes: isIn("sim") }, real, exclusive],
   );
-  const repeats = [oldestNode, newestNode].map((node) => ({
-    title: `unit tests on Node ${node}`,
+  const repeat = {
+    title: `unit tests on Node ${oldestNode}`,
     files: files.filter((file) => isUnit(file) && file.tier !== "long"),
-    node,
+    node: oldestNode,
     scope: "quick",
-    concurrency: 2,
     cachesCode: true,
-    isSideBySide: true,
-  }));
+  };
   const later = distribute(files.filter(isLater), [
     { title: "one story over real processes", takes: isIn("story") },
     packaged,
@@ -134,7 +129,7 @@ function longSuites(files) {
       sliceCount,
     },
   ]);
-  return [...earlier, ...repeats, ...later];
+  return [...earlier, repeat, ...later];
 }
 
 /** Run → the tier of its tests, its groups of static checks, and a function that returns its suites. */

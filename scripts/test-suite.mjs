@@ -58,22 +58,11 @@ function writePrograms({ files, scope }, directory) {
     });
 }
 
-/**
- * Node 20 spends a quarter of the time of a test on optimising code that has run for the last time. If another thread does
- * that while the process ends, it can hang forever (nodejs/node#54918).
- */
-function flagsOf(program) {
-  const { stdout } = spawnSync(program, ["--version"], { encoding: "utf8" });
-  return stdout.startsWith("v20.")
-    ? ["--interrupt-budget=500000", "--no-concurrent-recompilation"]
-    : [];
-}
-
 /** Prints the output of `node --test`, and returns its exit status. Kills it if it hangs, or if this process exits. */
 async function supervise(child, print, limitMs) {
   const stop = () => child.kill();
   process.prependListener("exit", stop);
-  // On newer versions of Node, --test-timeout ends a test but not its process.
+  // --test-timeout ends a test but not its process.
   const watchdog = setTimeout(stop, limitMs * 1.1);
   for (const stream of [child.stdout, child.stderr])
     stream.setEncoding("utf8").on("data", (text) => {
@@ -109,9 +98,9 @@ function environmentOf({ scope, cachesCode, slices, sliceCount }, program, isLon
     ...process.env,
     // Tests compare the output of the programs that they start.
     FORCE_COLOR: undefined,
-    // Quick tests download nothing, and extra root certificates triple the time that Node 20 takes to start.
+    // Quick tests download nothing, and extra root certificates slow down the start of Node.
     ...(scope === "quick" ? { NODE_EXTRA_CA_CERTS: undefined } : {}),
-    // Hundreds of processes load the same code. Newer versions of Node can cache the compiled code.
+    // Hundreds of processes load the same code.
     ...(cachesCode ? { NODE_COMPILE_CACHE: join(work, "compiled") } : {}),
     PATH: dirname(program) + delimiter + process.env.PATH,
     SMALTI_TESTS: scope,
@@ -146,19 +135,19 @@ function timesLine(ran, startedMs) {
  * Runs a suite, and gives its output to `print`. Returns how many tests passed and failed, the failures, the reasons of
  * skipped tests, and the durations of the files that ran.
  *
- * A suite may set `node` (a version other than the installed one), Node's `flags`, its `concurrency`, and `limitFactor`,
+ * A suite may set `node` (a version other than the installed one), its `concurrency`, and `limitFactor`,
  * which multiplies the time limit. One that `isBackground` has a low priority.
  */
 export async function runSuite(suite, { print, isLongRun }) {
   print(`\n── ${suite.title}\n`);
   const program = suite.node === undefined ? process.execPath : nodeOf(suite.node);
-  const { isBackground, flags = flagsOf(program), limitFactor = isBackground ? 3 : 1 } = suite;
+  const { isBackground, limitFactor = isBackground ? 3 : 1 } = suite;
   // The time limit of a process, which may run several files. It is ample for a busy machine.
   const limitMs = limitFactor * (isLongRun ? 120 : 20) * 60_000;
   const directory = mkdtempSync(join(work, "suite-"));
   const summary = join(directory, "summary.json");
   const programs = writePrograms(suite, directory);
-  const args = [...flags, ...argumentsOf(suite, { summary, limitMs }), ...programs];
+  const args = [...argumentsOf(suite, { summary, limitMs }), ...programs];
   const env = environmentOf(suite, program, isLongRun);
   const startedMs = performance.now();
   const child = spawn(program, args, { cwd: root, stdio: ["ignore", "pipe", "pipe"], env });

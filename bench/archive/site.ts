@@ -69,7 +69,7 @@ export class Site {
   }
 
   async until(host: HostProcess, holds: (status: HostStatus) => boolean): Promise<HostStatus> {
-    for (const endMs = Date.now() + waitMsMax; host.isRunning && Date.now() < endMs; ) {
+    for (const endMs = Date.now() + waitMsMax; host.isRunning && Date.now() < endMs;) {
       const status = await host.tryStatus();
       if (status !== undefined && holds(status)) return status;
       await sleep(200);

@@ -34,7 +34,7 @@ function* store(): Generator<undefined, void, Buffer> {
   for (const [i, { size }] of packages.entries()) {
     const fd = size > limits.packedBlobBytesMax ? openSync(join(directory, `${i}`), "w") : pack;
     const hash = createHash("sha256");
-    for (let left = size; left > 0; ) {
+    for (let left = size; left > 0;) {
       if (piece.length === 0) piece = yield;
       const part = piece.subarray(0, left);
       hash.update(part);

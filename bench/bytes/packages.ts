@@ -42,7 +42,7 @@ export function generate(directory: string, packages: readonly Package[]): void 
       zeros.subarray(0, 16),
     );
     const fd = openSync(file, "w");
-    for (let left = size; left > 0; ) left -= writeSync(fd, noise.update(zeros.subarray(0, left)));
+    for (let left = size; left > 0;) left -= writeSync(fd, noise.update(zeros.subarray(0, left)));
     closeSync(fd);
   }
 }

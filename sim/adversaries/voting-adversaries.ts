@@ -26,8 +26,7 @@ interface Context {
 
 /** What is sent to a peer instead of a message. Undefined leaves the message unchanged. */
 type Replacement =
-  | readonly { readonly message: PbftMessage; readonly extraMs?: number }[]
-  | undefined;
+  readonly { readonly message: PbftMessage; readonly extraMs?: number }[] | undefined;
 
 /** Returns an adversary that changes messages of one type. */
 function perMessage<T extends PbftMessage["type"]>(

@@ -126,7 +126,7 @@ class LatencyWorld implements Surroundings {
     const endMs = scheduler.nowMs + forMs;
     const [lead, stayMs] = [Number(this.#random.chance(0.7)), 1500 + this.#random.below(forMs / 2)];
     const faulty = [...this.#faulty.keys()].map(({ author }): number => author);
-    for (let announced = 0; scheduler.nowMs < endMs; ) {
+    for (let announced = 0; scheduler.nowMs < endMs;) {
       const present = this.#honest.filter((writer) => writer !== this.#cutOff);
       const views = present.map(({ consensus }) => consensus?.vitals.own ?? {});
       const [{ view = 0, leader = -1 } = {}] = views.toSorted(

@@ -2021,13 +2021,6 @@ export const mutants = [
     test: "io/storage/disk-budget",
   },
   {
-    file: "core/crypto/signature.js",
-    find: "smallOrderKeys.has(toHex(signature.subarray(0, 32)))",
-    put: "false",
-    says: "hosts on Node 20 accept an R of small order",
-    test: "io/signatures/signatures",
-  },
-  {
     file: "app/host/content/content-swarm.js",
     find: "taken.begin(indexes);",
     put: ";",

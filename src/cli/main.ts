@@ -13,7 +13,6 @@
 
 // These imports bypass index.ts, which would load the whole module.
 import { version } from "../app/host/config/version.ts";
-import { deferOptimisation } from "./cold-code.ts";
 import { helpText } from "./help.ts";
 import { completeShortWrites } from "./lib/complete-writes.ts";
 import { exitCodes } from "./lib/exit-codes.ts";
@@ -28,8 +27,6 @@ process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   process.exit(exitCodes.error);
 });
 const args = process.argv.slice(2);
-// `smalti start` and `smalti serve` decide this by the host's role.
-if (!args.includes("start") && args[0] !== "serve") deferOptimisation();
 // Loading commander takes half as long as starting Node, so `--version` and `--help` do without it.
 const soleArgument = args.length === 1 ? args[0] : undefined;
 if (soleArgument === "--version") process.stdout.write(`${version}\n`);

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { printable, printableJson } from "../../src/cli/lib/printable.ts";
 
 const esc = String.fromCharCode(27);
@@ -43,9 +43,9 @@ describe("foreign text on a terminal", () => {
     assert.equal(printable(`${esc}[32mok${esc}[39m`, false), "\ufffdok\ufffd");
   });
 
-  test("property: JSON keeps its meaning, and has no invisible characters", () => {
+  test("property: JSON keeps its meaning, and has no invisible characters", async () => {
     const odd = fc.constantFrom("\u202e", "\u200b", esc, "\u007f", "\u{e0041}", "\n", "é", "x");
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(odd).map((parts) => parts.join("")),
         (name) => {

@@ -94,6 +94,7 @@ describe("imports of some packages", () => {
       const shell = await newUser(net(), {
         SMALTI_HOME: net().directory,
         npm_config_registry: registry,
+        pnpm_config_registry: registry,
         npm_config_update_notifier: "false",
         YARN_ENABLE_TELEMETRY: "0",
         YARN_DISABLE_SELF_UPDATE_CHECK: tree === "classic" ? "true" : undefined,

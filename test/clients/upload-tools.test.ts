@@ -63,7 +63,12 @@ describe("add --run", () => {
       await outputOf(run("1.0.0", publish));
       await outputOf(run("2.0.0", `${publish} --tag beta && ${tag} add @acme/a@2.0.0 next`));
       assert.equal(await shown(name), "2.0.0 beta next, 1.0.0 latest");
-      await outputOf(run("2.0.0", `${tag} remove @acme/a beta && ${deprecate} @acme/a@1.0.0 old`));
+      await outputOf(
+        run(
+          "2.0.0",
+          `${tag} ${name === "pnpm" ? "rm" : "remove"} @acme/a beta && ${deprecate} @acme/a@1.0.0 old`,
+        ),
+      );
       assert.equal(await shown(name), "2.0.0 next, 1.0.0 latest deprecated");
       await failureOf(run("2.0.0", `touch more.js; ${publish}`), 1, /COMMAND_FAILED/);
       await outputOf(shell(`cd p; smalti add ${name} --skip-existing --run '${publish}'`));

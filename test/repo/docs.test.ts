@@ -27,6 +27,7 @@ const others = new Set([
   "SMALTI_HOME",
   "SMALTI_GENESIS",
   "SMALTI_GPG_KEY",
+  "NODE_OPTIONS",
   "SMALTI_KEY",
   "SMALTI_MIRROR_TREES",
   "SMALTI_STATE",

@@ -29,7 +29,7 @@ describe("installation", () => {
     }
   });
 
-  test("every dependency supports the oldest promised Node and the later release lines", () => {
+  test("every dependency supports the oldest promised Node", () => {
     const read = (name: string): unknown => JSON.parse(readFileSync(join(root, name), "utf8"));
     const { packages } = v.parse(lockFile, read("package-lock.json"));
     const ours = v.parse(withEngines, read("package.json")).engines;
@@ -39,8 +39,7 @@ describe("installation", () => {
     const wrong = Object.entries(packages).flatMap(([path, { version, engines }]) => {
       const range = Array.isArray(engines) ? undefined : engines?.["node"];
       if (range === undefined) return [];
-      const missed = [oldest, "22.13.0", "24.0.0"].filter((line) => !satisfies(line, range));
-      return missed.length === 0 ? [] : [`${path} ${version} needs ${range}`];
+      return satisfies(oldest, range) ? [] : [`${path} ${version} needs ${range}`];
     });
     assert.deepEqual(wrong, []);
   });

@@ -69,10 +69,10 @@ test("each run includes the files of its tier", () => {
   assert.deepEqual(included("ci"), ["io/again", "new-folder/a", "repo/rules"]);
 });
 
-test("a long run includes every file once with all cases, and unit tests on two more versions of Node", () => {
+test("a long run includes every file once with all cases, and unit tests on the oldest Node", () => {
   const withAllCases = whole.suites.filter(({ scope }) => scope === "long");
   assert.deepEqual(namesIn(withAllCases), files.map(({ name }) => name).sort());
-  assert.equal(whole.suites.filter(({ node }) => node !== undefined).length, 2);
+  assert.equal(whole.suites.filter(({ node }) => node !== undefined).length, 1);
 });
 
 for (const count of [1, 2, 3, 8, 17, 60])

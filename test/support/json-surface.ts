@@ -20,8 +20,8 @@ export function jsonOutputSurface(root: string): Surface {
     .map((name) => join(root, "src", name));
   const options: ts.CompilerOptions = {
     module: ts.ModuleKind.NodeNext,
-    target: ts.ScriptTarget.ES2023,
-    lib: ["lib.es2023.d.ts"],
+    target: ts.ScriptTarget.ES2025,
+    lib: ["lib.es2025.d.ts"],
     types: [],
     strict: true,
   };

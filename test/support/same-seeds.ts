@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { draws } from "./scope.ts";
 
 /** Cases that each property draws, unless it says another number. */

@@ -46,8 +46,3 @@ export const isForCoverage = process.env["NODE_V8_COVERAGE"] !== undefined;
 export function draws(quick: number, ci: number, long: number): number {
   return { quick, ci, long }[isForCoverage ? "quick" : scope];
 }
-
-/** Flags with which `scripts/test-suite.mjs` makes short processes cheaper, for those that a test starts. */
-export const thrifty: readonly string[] = process.execArgv.filter((flag) =>
-  flag.startsWith("--interrupt-budget="),
-);

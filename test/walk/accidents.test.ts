@@ -3,7 +3,6 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/accidents.js", import.meta.url));
 
@@ -24,5 +23,5 @@ for (const [story, title] of Object.entries({
   fullDisk: "a host serves and restarts on a full disk, and publishes once there is space",
 }))
   test(title, async () => {
-    await promisify(execFile)(process.execPath, [...thrifty, main, story]);
+    await promisify(execFile)(process.execPath, [main, story]);
   });

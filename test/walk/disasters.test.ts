@@ -3,7 +3,6 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/disasters.js", import.meta.url));
 
@@ -15,5 +14,5 @@ for (const [story, title] of Object.entries({
   ceremony: "a ceremony does not refound a network that has recovered meanwhile",
 }))
   test(title, async () => {
-    await promisify(execFile)(process.execPath, [...thrifty, main, story]);
+    await promisify(execFile)(process.execPath, [main, story]);
   });

@@ -3,7 +3,6 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/dropped-history.js", import.meta.url));
 
@@ -18,5 +17,5 @@ for (const [story, title] of Object.entries({
   soleSource: "one source is left",
 }))
   test(`a host starts from a snapshot if the history is gone, and ${title}`, async () => {
-    await promisify(execFile)(process.execPath, [...thrifty, main, ...story.split(" ")]);
+    await promisify(execFile)(process.execPath, [main, ...story.split(" ")]);
   });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { forEachConcurrent } from "../../src/app/shared/async/index.ts";
-import { draws, isLong, shareOf, thrifty, tier } from "../support/scope.ts";
+import { draws, isLong, shareOf, tier } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/failure-loop.js", import.meta.url));
 
@@ -26,7 +26,7 @@ for (const [scenario, title, when] of [
 ] as const)
   test(`a host keeps every byte if a file operation fails during ${title}`, when, () =>
     forEachConcurrent(offsets, availableParallelism(), async (offset) => {
-      const args = [...thrifty, main, scenario, String(stride), String(offset)];
+      const args = [main, scenario, String(stride), String(offset)];
       await promisify(execFile)(process.execPath, args);
     }),
   );

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { thrifty, tier } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/secret-stories.js", import.meta.url));
 
@@ -50,5 +50,5 @@ for (const [story, title] of Object.entries({
   framed: "a network whose honest writers were convicted recovers by the printed steps",
 }))
   test(title, tier(longStories.includes(story) ? "long" : "ci"), async () => {
-    await promisify(execFile)(process.execPath, [...thrifty, main, story]);
+    await promisify(execFile)(process.execPath, [main, story]);
   });

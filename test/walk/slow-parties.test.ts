@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { thrifty, tier } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 
 const story = fileURLToPath(new URL("../machine/slow-parties.js", import.meta.url));
 
@@ -29,7 +29,7 @@ const rows = [
 describe("one faulty party at most doubles the time of an operation, plus 15 s", () => {
   for (const [names, only, when] of rows)
     test(`${names.slice(0, 50)}: ${only || "every request"}`, tier(when), async () => {
-      const args = [...thrifty, story, "--only", only, ...names.split(" ")];
+      const args = [story, "--only", only, ...names.split(" ")];
       const { stdout } = await promisify(execFile)(process.execPath, args);
       const runs = stdout
         .trim()

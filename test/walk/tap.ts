@@ -20,13 +20,7 @@ export interface TapListener {
  * each `piece` of a snapshot, and is then `installing` it.
  */
 export type EpochPoint =
-  | "last batch"
-  | "leaving"
-  | "opening"
-  | "snapshot"
-  | "snapshot named"
-  | "piece"
-  | "installing";
+  "last batch" | "leaving" | "opening" | "snapshot" | "snapshot named" | "piece" | "installing";
 
 /** Access to the inside of running hosts, for adversaries and checks. */
 export interface Tap {

@@ -184,7 +184,7 @@ async function shorten(
 ): Promise<{ readonly steps: readonly WalkStep[]; readonly failure: WalkFailure }> {
   let least = { steps: walk.steps.slice(0, failure.at + 1), failure };
   for (let size = Math.ceil(least.steps.length / 2); size >= 1; size = size >> 1)
-    for (let from = 0; from < least.steps.length - 1; ) {
+    for (let from = 0; from < least.steps.length - 1;) {
       const { steps } = least;
       const rest = steps.filter((_, i) => i < from || i >= from + size || i === steps.length - 1);
       const again = await take(rest, walk.setting, { ground });

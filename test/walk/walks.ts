@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { endsWithUs } from "../support/children.ts";
-import { thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/main.js", import.meta.url));
 
@@ -28,7 +27,7 @@ export async function* walks(all: readonly (readonly string[])[]): AsyncGenerato
   let running = all.length;
   for (const args of all) {
     const child = endsWithUs(
-      spawn(process.execPath, [...thrifty, main, ...args], {
+      spawn(process.execPath, [main, ...args], {
         stdio: ["ignore", "pipe", "inherit"],
       }),
     );

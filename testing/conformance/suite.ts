@@ -125,7 +125,7 @@ export function conformance(
       const writer = firstWriter(net);
       const reader = new ConformanceReader(net);
       await net.during(reader.boot());
-      for (let before = -1; before < reader.accepted.length; ) {
+      for (let before = -1; before < reader.accepted.length;) {
         before = reader.accepted.length;
         const range = await rangeFrom(net, writer, before);
         if (!net.network.consensus.isEmptyRange(range)) reader.take(range);

@@ -19,13 +19,7 @@ import { FaultyLinks, type WireFault } from "./wires.ts";
  * others a second new-view message for each view. `drip`: it offers all content, and sends it one byte at a time.
  */
 export type HostFault =
-  | "corrupt"
-  | "stale"
-  | "withhold"
-  | "equivocate"
-  | "forget"
-  | "reopen"
-  | "drip";
+  "corrupt" | "stale" | "withhold" | "equivocate" | "forget" | "reopen" | "drip";
 
 /** What a test network consists of. */
 export interface TestNetworkOptions {

@@ -11,7 +11,7 @@ const measureEveryMs = 1000;
 /** The newest version of V8 that is known to have the flag. */
 const newestTestedV8 = 14;
 
-/** Makes V8 collect a large heap early, and a small one late (`docs/decisions/51-cold-code.md`). */
+/** Makes V8 collect a large heap early, and a small one late (`docs/decisions/51-heap-growth.md`). */
 export function tuneHeapGrowth(): void {
   if (Number.parseInt(process.versions.v8, 10) > newestTestedV8) return;
   const { getHeapSpaceStatistics, setFlagsFromString } = process.getBuiltinModule("node:v8");

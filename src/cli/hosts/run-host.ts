@@ -1,6 +1,5 @@
 import { loadConfig } from "../../app/host/config/index.ts";
 import type { HostPorts, RunningNode } from "../../app/host/node/index.ts";
-import { deferOptimisationInReader } from "../cold-code.ts";
 import { exitCodeOf, printStderr, surviveOutputErrors } from "../lib/output.ts";
 import { surviveHangup } from "./hangup.ts";
 import { tuneHeapGrowth } from "./heap-growth.ts";
@@ -42,8 +41,6 @@ async function runUntil(stop: Promise<undefined>, home: string, task: Task): Pro
   );
   let failure: Error | undefined;
   let running: Promise<undefined> | undefined;
-  const config = await loadConfig(home);
-  deferOptimisationInReader(config);
   tuneHeapGrowth();
   do {
     const node = await startNodeWithPorts(home, (await faultyPorts(home)) ?? defaultPorts);

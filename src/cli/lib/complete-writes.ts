@@ -9,7 +9,7 @@ export function completeShortWrites(): void {
   if (!fstatSync(fd).isFile()) return;
   process.stdout._write = (piece: Buffer, _, done) => {
     try {
-      for (let offset = 0; offset < piece.length; ) offset += writeSync(fd, piece, offset);
+      for (let offset = 0; offset < piece.length;) offset += writeSync(fd, piece, offset);
     } catch (error) {
       return done(error as Error);
     }

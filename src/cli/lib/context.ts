@@ -244,7 +244,7 @@ async function readingServers(options: CommonOptions, trust: Trust): Promise<rea
 export async function advanceTrust(trust: EpochTrust, options: CommonOptions): Promise<boolean> {
   const asked = new Set<string>();
   const responded = new Set<string>();
-  for (let hasResponse = false; ; ) {
+  for (let hasResponse = false; ;) {
     const servers = await readingServers(options, trust);
     const chosen = selectServers(options, trust);
     // The local host does not count unless it is a writer: it may be cut off.

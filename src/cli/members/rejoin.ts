@@ -142,7 +142,7 @@ export async function* heightsAfter(
   server: string,
   { since, newest }: { readonly since: number; readonly newest: number },
 ): AsyncGenerator<ListedHeight> {
-  for (let next = since + 1; next <= newest; ) {
+  for (let next = since + 1; next <= newest;) {
     const below = Math.min(next + heightsPerPage, newest + 1);
     const page = await call(server, heightUpdatesEndpoint, { limit: heightsPerPage, below }).catch(
       undefinedIfMalformed,

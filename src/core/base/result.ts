@@ -5,8 +5,7 @@ export interface Fault {
 }
 /** A value, or why there is none. Faults of peers are values, never exceptions. */
 export type Result<T, E = Fault> =
-  | { readonly ok: true; readonly value: T }
-  | { readonly ok: false; readonly error: E };
+  { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: E };
 
 /** A successful result. */
 export function ok<T>(value: T): Result<T, never> {

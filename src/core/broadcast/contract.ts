@@ -21,12 +21,7 @@ export interface SourceRequest {
  * - `ahead`: it announces new commits.
  */
 export type SourceResult =
-  | "delivered"
-  | "empty"
-  | "silent"
-  | "full"
-  | "invalid"
-  | { readonly ahead: Progress };
+  "delivered" | "empty" | "silent" | "full" | "invalid" | { readonly ahead: Progress };
 
 /** The sources that a host may follow, and callbacks about them. */
 export interface BroadcastOptions {

@@ -196,7 +196,7 @@ function withoutImpossible(
       context,
     );
   let next = epochWithOnly(possible);
-  for (let before = -1; before < possible.size; ) {
+  for (let before = -1; before < possible.size;) {
     before = possible.size;
     impossible = new Map();
     for (const entry of announcements.planned) {

@@ -66,7 +66,7 @@ export class Ed25519Verifier implements Verifier {
   /** Verifies by RFC 8032 §5.1.7, without the cofactor. It also refuses a key or an R of small order. */
   verify(key: PublicKey, message: Uint8Array, signature: Uint8Array): boolean {
     if (signature.length !== 64) return false;
-    // Node 20 accepts such an R, and Node 24 refuses it. All hosts must agree.
+    // Versions of OpenSSL differ on such an R, and all hosts must agree.
     if (smallOrderKeys.has(toHex(signature.subarray(0, 32)))) return false;
     const imported = this.#import(key);
     return imported !== null && platformVerify(null, message, imported, signature);

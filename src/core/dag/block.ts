@@ -226,8 +226,7 @@ export function wireOf(signed: SignedHeader, payload: Uint8Array): Uint8Array {
  * "author"` means a valid signature on invalid content, which is a transferable proof against the author.
  */
 export type InvalidBlock =
-  | (Fault & { readonly by: "relay" })
-  | (Fault & { readonly by: "author"; readonly author: Author });
+  (Fault & { readonly by: "relay" }) | (Fault & { readonly by: "author"; readonly author: Author });
 
 type Checked<T> = Result<T, InvalidBlock>;
 

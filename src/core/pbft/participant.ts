@@ -333,7 +333,7 @@ export class PbftParticipant implements Consensus {
       this.#isStarted = this.#handshakes.isOver(this.#outbox.nowMs);
       this.#outbox.wakeAt(this.#handshakes.wakeAtMs);
       let needed: Needed | undefined;
-      for (let before = -1; before < this.#decided; ) {
+      for (let before = -1; before < this.#decided;) {
         before = this.#decided;
         needed = this.#advance();
       }

@@ -105,7 +105,7 @@ export class Chain {
   /** Follows the predecessors of a batch. `gap` names the missing one at which the path begins. */
   #walk({ index, digest }: BatchPoint): { readonly path: Batch[]; readonly gap?: RecordName } {
     const path: Batch[] = [];
-    for (let name = { place: index, digest }; name.place > this.#accepted.index; ) {
+    for (let name = { place: index, digest }; name.place > this.#accepted.index;) {
       const batch = this.#entries.get(name.digest)?.batch;
       if (batch?.index !== name.place) return { path, gap: name };
       path.unshift(batch);

@@ -146,7 +146,7 @@ export class Requests {
     // A full batch has room for few authors, so they take turns at being first.
     const authors = ordered.map((_, i) => ((i + last.index) % ordered.length) as Author);
     let bytes = 0;
-    for (let before = -1; before < selected.length; ) {
+    for (let before = -1; before < selected.length;) {
       before = selected.length;
       for (const author of authors) {
         const next = this.#after(author, ordered[author] ?? 0)?.request;

@@ -106,7 +106,7 @@ export class View {
   last(chain: Chain, isVotedFor: (slot: Slot) => boolean): Batch | undefined {
     const { accepted } = chain;
     let last = this.#first(chain);
-    for (let next = last; next !== undefined; ) {
+    for (let next = last; next !== undefined;) {
       last = next;
       const slot = { phase: "prepare", view: this.number, index: last.index + 1 } as const;
       next = isVotedFor(slot) ? this.proposed.get(slot.index) : undefined;
@@ -129,7 +129,7 @@ export class View {
     const accepted = chain.accepted.index;
     const points = [...(committed ? [committed] : []), this.base, ...this.prepared.values()];
     const proposed: Batch[] = [];
-    for (let last = this.#first(chain); last !== undefined; ) {
+    for (let last = this.#first(chain); last !== undefined;) {
       const next = this.proposed.get(last.index + 1);
       if (!next || !follows(next, last) || !this.isInWindow(next.index, accepted)) break;
       proposed.push(next);

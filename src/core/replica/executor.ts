@@ -293,7 +293,7 @@ export class Executor {
     assert(left > 0, "the time slice is not used up");
     const context = { view: this.#view, config: this.#config };
     this.#inProgress ??= executing(this.#state, orderedBatch(batch), context);
-    for (let work = left; ; ) {
+    for (let work = left; ;) {
       const step = this.#inProgress.next();
       if (step.done === true) {
         this.#inProgress = undefined;

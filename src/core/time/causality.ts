@@ -48,7 +48,7 @@ export function chainBetween(
 ): readonly CausalEvent[] {
   const start = clocks.get(first);
   const chain: CausalEvent[] = [];
-  for (let event = events.get(last); event !== undefined && start !== undefined; ) {
+  for (let event = events.get(last); event !== undefined && start !== undefined;) {
     chain.unshift(event);
     if (event.key === first) return chain;
     const next = event.parents.includes(first)

@@ -13,7 +13,7 @@ export interface WaitNode {
  */
 export function findDeadlocked(waits: ReadonlyMap<string, WaitNode>): ReadonlySet<string> {
   const stuck = new Map(waits);
-  for (let before = -1; before !== stuck.size; ) {
+  for (let before = -1; before !== stuck.size;) {
     before = stuck.size;
     for (const [name, { needs, on }] of stuck) {
       const done = on.filter((node) => !stuck.has(node));

@@ -31,6 +31,6 @@ export function diskSpace(directory: string): DiskSpace {
 /** Whether a system call failed because the disk is full, or a quota is exhausted. */
 export function isOutOfSpace(error: unknown): boolean {
   const { code, errno } = (error ?? {}) as NodeJS.ErrnoException;
-  // Node 20 has no name for EDQUOT.
+  // Node has no name for EDQUOT.
   return code === "ENOSPC" || code === "EDQUOT" || errno === -constants.errno.EDQUOT;
 }

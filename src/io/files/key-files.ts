@@ -92,8 +92,8 @@ async function overwrite(path: string): Promise<void> {
 const pkcs8Prefix = Buffer.from("302e020100300506032b657004220420", "hex");
 
 /**
- * Creates a key in memory only. It avoids `generateKeyPairSync`: Node 20 deadlocks if it garbage-collects the job that
- * generated a key while it exports that key.
+ * Creates a key in memory only. It avoids `generateKeyPairSync`: some versions of Node deadlock if they
+ * garbage-collect the job that generated a key while they export that key.
  */
 export function newKey(): Pick<LoadedKey, "publicKey" | "signer"> & { readonly seed: Buffer } {
   const seed = randomBytes(32);

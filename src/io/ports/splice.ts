@@ -85,7 +85,7 @@ export async function* fillExtents(
   }
   yield* copyUntilLiteral();
   for await (const piece of literals)
-    for (let taken = 0; taken < piece.length; ) {
+    for (let taken = 0; taken < piece.length;) {
       const part = piece.subarray(taken, Math.min(piece.length, taken + wanted));
       [taken, wanted] = [taken + part.length, wanted - part.length];
       yield part;

@@ -207,7 +207,7 @@ export class BlobIndex {
     after?: Digest,
   ): AsyncGenerator<readonly [Digest, BlobLocation]> {
     const range = rangeOf(spaces[state]);
-    for (let start = after === undefined ? range.start : `${keyOf(state, after)}\0`; ; ) {
+    for (let start = after === undefined ? range.start : `${keyOf(state, after)}\0`; ;) {
       const page = [...this.#state.range({ start, end: range.end, limit: pageEntries })];
       for (const [key, bytes] of page) {
         const digest = key.slice(range.start.length) as Digest;

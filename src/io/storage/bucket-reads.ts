@@ -97,7 +97,7 @@ export class BucketReads {
   /** Yields an object in order, and requests the next ranges meanwhile. It ends early if a range is missing. */
   async *stream(name: string, size: number): AsyncGenerator<Uint8Array> {
     const requested: Promise<Uint8Array | undefined>[] = [];
-    for (let offset = 0; offset < size || requested.length > 0; ) {
+    for (let offset = 0; offset < size || requested.length > 0;) {
       for (; offset < size && requested.length < rangesAtOnce; offset += rangeBytes) {
         const range = this.get(name, offset, Math.min(size, offset + rangeBytes));
         range.catch(() => undefined);
@@ -112,7 +112,7 @@ export class BucketReads {
   /** Runs until the store closes. So an operator learns of revoked credentials before a client does. */
   async monitor(): Promise<void> {
     const { signal } = this.#deps;
-    for (let idleMs = 0; !signal.aborted; ) {
+    for (let idleMs = 0; !signal.aborted;) {
       await sleep(probeMs.failing, undefined, { ref: false, signal }).catch(() => undefined);
       idleMs += probeMs.failing;
       if (this.problem === undefined && idleMs < probeMs.healthy) continue;

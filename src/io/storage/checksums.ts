@@ -36,7 +36,7 @@ export class BlobHasher {
 
   update(bytes: Uint8Array): void {
     this.#sha256.update(bytes);
-    for (let offset = 0; offset < bytes.length; ) {
+    for (let offset = 0; offset < bytes.length;) {
       const next = Math.min(bytes.length, offset + chunkBytes - this.#filled);
       this.#checksum = crc32(bytes.subarray(offset, next), this.#checksum);
       this.#filled += next - offset;

@@ -291,7 +291,7 @@ export class ColdFiles {
     const backoff = new Backoff(passDelay);
     // The first delay is for successful passes, so a failure starts with the second.
     backoff.next();
-    for (let isMeasured = false; !this.#stop.signal.aborted; ) {
+    for (let isMeasured = false; !this.#stop.signal.aborted;) {
       this.#isBusy = true;
       const { received } = this.#notifications;
       const previous = this.#lastError ?? this.#leftovers;

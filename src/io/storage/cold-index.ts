@@ -139,7 +139,7 @@ export class ColdIndex {
 
   /** The entries in the order of their names, from the one after `after` on. */
   *entries(after?: string): Generator<ColdEntry, undefined> {
-    for (let last = after; ; ) {
+    for (let last = after; ;) {
       const start = last === undefined ? space.start : `${space.start}${last}\0`;
       const page = [...this.#state.range({ start, end: space.end, limit: pageEntries })];
       for (const [key, size] of page) {

@@ -77,7 +77,7 @@ export class DiskReserve {
   }
 
   async #run(): Promise<void> {
-    for (let hasFailed = false; await this.#pause(checkEveryMs, { ref: false }); )
+    for (let hasFailed = false; await this.#pause(checkEveryMs, { ref: false });)
       try {
         await this.#adjust();
         hasFailed = false;

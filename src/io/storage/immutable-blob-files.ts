@@ -89,7 +89,7 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     const { segment, offset } = this.#packs.end;
     const firstOpen = options?.firstOpen ?? (offset > 0 ? segment + 1 : segment);
     // A concurrent append puts the rotation off until the next sync, and a full disk until there is space.
-    for (let failures = 0; this.#packs.end.segment < firstOpen; ) {
+    for (let failures = 0; this.#packs.end.segment < firstOpen;) {
       if (failures === sealAttemptsMax) throw new DiskFullError("no new pack can be created");
       const before = this.#packs.end.segment;
       await this.#packs.seal({ evenIfEmpty: true });
@@ -109,7 +109,7 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   async #hasWholeRecords(name: string, size: number): Promise<boolean> {
     const segment = packNumber(name);
     const reader = this.#packs.reader();
-    for (let offset = 0; offset < size; ) {
+    for (let offset = 0; offset < size;) {
       const record = await reader.read({ segment, offset });
       if (record === undefined) return false;
       offset += headBytes + record.bytes.length;

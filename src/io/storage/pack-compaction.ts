@@ -117,7 +117,7 @@ export class PackCompaction {
     digests: ReadonlySet<Digest>,
   ): Promise<boolean> {
     const reader = this.#packs.reader();
-    for (let offset = 0; offset < bytes; ) {
+    for (let offset = 0; offset < bytes;) {
       const record = await reader.read({ segment, offset }).catch(() => undefined);
       if (record === undefined || digests.has(sha256(record.bytes))) return true;
       offset += headBytes + record.bytes.length;

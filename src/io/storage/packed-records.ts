@@ -17,7 +17,7 @@ export async function* packedRecords(
 ): AsyncGenerator<{ readonly offset: number; readonly bytes: Buffer }, undefined> {
   let window = Buffer.alloc(0);
   let windowOffset = start;
-  for (let offset = start; offset < end; ) {
+  for (let offset = start; offset < end;) {
     if (Math.min(end, offset + recordBytesMax) > windowOffset + window.length) {
       window = Buffer.allocUnsafe(Math.min(windowBytes, end - offset));
       windowOffset = offset;

@@ -33,7 +33,7 @@ export class ReadAhead {
     if (this.#firstMiss === undefined) return;
     const windowBytes = Math.min(windowBytesMax, 2 * rangeBytes + 4 * (offset - this.#firstMiss));
     const until = Math.min(this.#end, offset + windowBytes);
-    for (let start = Math.max(this.#requestedUntil, offset); start < until; ) {
+    for (let start = Math.max(this.#requestedUntil, offset); start < until;) {
       const end = Math.min(this.#end, start - (start % rangeBytes) + rangeBytes);
       if (!this.#prefetch(start, end)) return;
       start = end;

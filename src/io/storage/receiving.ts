@@ -83,7 +83,7 @@ export async function writeReceived(
         const message = `the source sent more than the ${size} bytes of blob ${digest}`;
         throw new BlobError("BLOB_CORRUPT", digest, message);
       }
-      for (let copied = 0; copied < piece.length; ) {
+      for (let copied = 0; copied < piece.length;) {
         const slice = piece.subarray(copied, copied + buffer.length - buffered);
         buffer.set(slice, buffered);
         [position, buffered, copied] = [

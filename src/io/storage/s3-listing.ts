@@ -48,7 +48,7 @@ export async function* listObjects(
   fetchPage: (token: string | undefined) => Promise<S3ListPage>,
 ): AsyncGenerator<S3ListPage["objects"][number], void> {
   const progress = new ListingProgress();
-  for (let token: string | undefined; ; ) {
+  for (let token: string | undefined; ;) {
     const { objects, nextToken }: S3ListPage = await fetchPage(token);
     yield* objects;
     if (nextToken === undefined) return;

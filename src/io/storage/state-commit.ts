@@ -148,7 +148,7 @@ export function dissolveRuns(database: StateDatabase): void {
   const { lmdb } = database;
   const stored = new StoredEntries(database);
   for (const letter of Object.keys(database.manifest()?.spaces ?? {}))
-    for (let start: string | undefined = `${letter}/`; start !== undefined; ) {
+    for (let start: string | undefined = `${letter}/`; start !== undefined;) {
       const page: RunEntry[] = [];
       for (const entry of stored.range({ start, end: `${letter}0` }))
         if (page.push(entry) > dissolvedEntriesMax) break;

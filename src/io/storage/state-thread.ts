@@ -39,7 +39,7 @@ export class WritingThread {
     const rest = entries[Symbol.iterator]();
     thread.ref();
     try {
-      for (let isDone = false; !isDone; ) {
+      for (let isDone = false; !isDone;) {
         const written = awaitTransaction(thread);
         // The rejection is handled below, after the last message.
         written.catch(() => undefined);

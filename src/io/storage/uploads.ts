@@ -42,7 +42,7 @@ export class Uploads {
     path: string,
     content: AsyncIterable<Uint8Array>,
   ): Promise<AsyncIterable<Uint8Array> | undefined> {
-    for (const endMs = performance.now() + timeoutMs; this.#running.has(path); ) {
+    for (const endMs = performance.now() + timeoutMs; this.#running.has(path);) {
       const other = this.#running.get(path);
       if (other !== undefined && performance.now() > other.lastDataMs + idleMs) other.stop();
       if (performance.now() > endMs) return undefined;

@@ -29,7 +29,7 @@ export async function loadNetwork(seeds: readonly string[]): Promise<Trust> {
 
 /** Follows epoch-change proofs (hops) to the newest epoch that any of the hosts can prove. */
 export async function followEpochs(trust: Trust, hosts: readonly string[]): Promise<Trust> {
-  for (let { network } = trust; ; ) {
+  for (let { network } = trust; ;) {
     const previousEpoch = network.epoch;
     const query = `group=${network.group}&from=${previousEpoch}`;
     const responses = await collectPromptResponses(

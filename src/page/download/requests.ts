@@ -22,7 +22,7 @@ async function* chunksOf(
   let filled = 0;
   let next = await reader.read(new Uint8Array(chunk.length));
   for (; !next.done; next = await reader.read(new Uint8Array(next.value.buffer)))
-    for (let at = 0; at < next.value.length; ) {
+    for (let at = 0; at < next.value.length;) {
       const piece = next.value.subarray(at, at + chunk.length - filled);
       chunk.set(piece, filled);
       count(piece.length);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { openAdmin } from "../../../src/app/host/node/admin.ts";
 import { openGateway } from "../../../src/app/host/node/http.ts";
 import * as api from "../../../src/app/shared/api/index.ts";
@@ -124,7 +124,7 @@ const bodies = fc.oneof(
   objectOf(fc.oneof(leaf, rows)).map(bytesOf),
 );
 
-test("no parser throws, whatever a server sends", tier("ci"), () => {
+test("no parser throws, whatever a server sends", tier("ci"), async () => {
   const nested = Buffer.from(`{"configuration":${"[".repeat(100_000)}${"]".repeat(100_000)}}`);
   const survives = (body: Uint8Array): void => {
     for (const [name, endpoint] of routes) {
@@ -134,7 +134,7 @@ test("no parser throws, whatever a server sends", tier("ci"), () => {
     }
   };
   survives(nested);
-  fc.assert(fc.property(bodies, survives), { numRuns: 100 });
+  await fc.assert(fc.property(bodies, survives), { numRuns: 100 });
 });
 
 function parsed<Reply>(endpoint: Pick<api.Endpoint<never, Reply>, "parse">, json: unknown): Reply {

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import v8 from "node:v8";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { additionsOf, rootOfLeaves } from "../../../src/app/client/local/local-root.ts";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
@@ -15,10 +15,10 @@ import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, differences, EncodedChanges } from "../../../src/core/mirror/index.ts";
 import { tier } from "../../support/scope.ts";
 
-test("a first publish finds the differences that a comparison of trees would", () => {
+test("a first publish finds the differences that a comparison of trees would", async () => {
   const directory = fc.constantFrom("a", "a b", "a-", "a0", "é", "😀");
   const path = fc.tuple(fc.array(directory, { maxLength: 3 }), directory);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(path), (paths) => {
       const leafAt = (target: string) => [target, { leaf: { kind: "link", target } }] as const;
       const local = new Map(paths.map(([above, name]) => leafAt([...above, `${name}.`].join("/"))));

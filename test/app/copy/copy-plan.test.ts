@@ -15,7 +15,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { applyPlan } from "../../../src/app/client/copy/apply-plan.ts";
 import { CopyIndex } from "../../../src/app/client/copy/copy-index.ts";
 import { planWholeCopy } from "../../../src/app/client/copy/copy-plan.ts";
@@ -90,7 +90,7 @@ const tree = fc
 test("a copy follows any series of trees, and the lists are sorted by path", async (t) => {
   const copy = openCopy(t);
   let before = new Map<string, string>();
-  for (const files of fc.sample(tree, 25)) {
+  for (const files of await fc.sample(tree, { numRuns: 25 })) {
     const paths = [...new Set([...before.keys(), ...files.keys()])].sort();
     const changed = paths.filter((path) => before.get(path) !== files.get(path));
     assert.deepEqual(await copy.differing(files), changed);
@@ -130,7 +130,7 @@ test("local changes are found in directories that the tree has not changed", asy
   utimesSync(at("d1/f1"), 1, 1);
   await copy.get(files);
   // Only the ctime tells this edit.
-  for (const { ctimeMs } = statSync(at("d1/f1")); statSync(at("d1/f1")).ctimeMs === ctimeMs; )
+  for (const { ctimeMs } = statSync(at("d1/f1")); statSync(at("d1/f1")).ctimeMs === ctimeMs;)
     copy.write("d1/f1", "!");
   utimesSync(at("d1/f1"), 1, 1);
   copy.write("d2/extra/file", "!");

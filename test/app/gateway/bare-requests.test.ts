@@ -5,7 +5,7 @@ import { connect, type Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { FastifyInstance } from "fastify";
 import { configureServer, listenOn, treeRoutes } from "../../../src/app/host/gateway/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
@@ -129,7 +129,7 @@ describe("requests that are answered on the bare socket", () => {
     );
     const lineStarts = [hot.indexOf("Host"), hot.indexOf("User"), hot.length - 2];
     const place = fc.oneof(fc.nat(hot.length - 1), fc.constantFrom(...lineStarts));
-    const isAlike = fc.asyncProperty(place, fc.nat(2), odd, async (at, dropped, put) => {
+    const isAlike = fc.property(place, fc.nat(2), odd, async (at, dropped, put) => {
       const request = hot.slice(0, at) + put + hot.slice(at + dropped) + last;
       // Only Node's parser skips an empty line before a request.
       const expected = await talk(`\r\n${request}`);

@@ -5,7 +5,7 @@ import { connect, type Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { StoredNodes } from "../../../src/app/host/gateway/files/stored-nodes.ts";
 import {
   configureServer,
@@ -208,7 +208,7 @@ test("a client that ends its side during a read gets its response", async (t) =>
   assert.match(String(await buffer(client)), /^HTTP\/1.1 200 OK.*second$/s);
 });
 
-test("a lookup that decodes one entry finds what the full decoder finds", tier("ci"), () => {
+test("a lookup that decodes one entry finds what the full decoder finds", tier("ci"), async () => {
   const name = fc.oneof(fc.stringMatching(/^[a-cé\ufeff]{1,3}$/), fc.stringMatching(/^x{22,26}$/));
   const entry = fc.oneof(
     // The encoding of an entry, inside another one.
@@ -228,5 +228,5 @@ test("a lookup that decodes one entry finds what the full decoder finds", tier("
     for (const wanted of [...pairs.map(([text]) => text), ...others])
       assert.deepEqual(stored.get(root, wanted), full.get(root, wanted));
   });
-  fc.assert(isAlike, { numRuns: draws(20, 50, 2000) });
+  await fc.assert(isAlike, { numRuns: draws(20, 50, 2000) });
 });

@@ -67,7 +67,7 @@ describe("listings", () => {
     const listings = new Listings();
     for (const find of ["", "1", "699"]) {
       const seen: string[] = [];
-      for (let after: string | undefined = ""; after !== undefined; ) {
+      for (let after: string | undefined = ""; after !== undefined;) {
         const { entries, more } = await listings.page(store, root, { after, find });
         assert.ok(entries.length < 512);
         seen.push(...entries.map(({ name }) => name));

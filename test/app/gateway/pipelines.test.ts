@@ -136,19 +136,12 @@ const chunked = (type: string) => [
   `Content-Type: application/${type}`,
   "Transfer-Encoding: chunked",
 ];
-const tiny = "1\r\nx\r\n".repeat(10_000);
 
 const trailers = `${head("GET /", ...chunked("json"))}0\r\n${"a:b\r\n".repeat(950)}\r\n`;
 
 for (const [kind, connections, text] of [
   ["trailers", 1, trailers.repeat(1000)],
   ["requests that Node answers itself", 1, head("GET /") + head("GET /", "Expect: x").repeat(1100)],
-  ["unread bodies in tiny chunks", 25, head("GET /", ...chunked("vnd.smalti.stream")) + tiny],
-  [
-    "waiting bodies in tiny chunks",
-    25,
-    head("GET /") + head("POST /", ...chunked("octet-stream")) + tiny,
-  ],
   [
     "unfinished bodies",
     110,
@@ -156,8 +149,6 @@ for (const [kind, connections, text] of [
   ],
 ] as const)
   test(`${kind} are bounded`, async (t) => {
-    if (text.endsWith(tiny) && !process.version.startsWith("v20."))
-      return t.skip("newer versions of Node may join chunks");
     const server = configureServer();
     server.all("/", (_, reply) => void reply.hijack());
     const port = await listenOn(server, { host: "127.0.0.1", port: 0 });

@@ -11,7 +11,7 @@ test("a response closes its file if the connection ends between two pieces", asy
     void sendDirectly(response, { status: 200, headers: [] }, async function* (buffer) {
       try {
         yield buffer.subarray(0, 1);
-        // Until the socket emits `close`, Node 20 drops a write and never calls back.
+        // Until the socket emits `close`, Node may drop a write and never call back.
         socket.destroy();
         yield buffer.subarray(0, 1);
       } finally {

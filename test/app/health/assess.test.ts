@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { DiskTrend } from "../../../src/app/host/monitor/index.ts";
 import { assessHosts, healthVerdict, observation } from "../../../src/app/shared/health/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
@@ -73,9 +73,9 @@ const lie = fc
   .subarray<object>([...faults, { opinions: { w1: "corrupt" } }])
   .map((some) => Object.assign({}, ...some));
 
-test("one liar can neither hide an honest writer's fault, nor fail a sound network, nor add a line", () => {
+test("one liar can neither hide an honest writer's fault, nor fail a sound network, nor add a line", async () => {
   assert.deepEqual(assess(), []);
-  fc.assert(
+  await fc.assert(
     fc.property(lie, (claim) => {
       assert.notEqual(healthVerdict(assess(claim)), "failing");
       assert.ok(assess(claim).every(({ why }) => !why.includes("\n")));

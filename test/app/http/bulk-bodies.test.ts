@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { readFrames } from "../../../src/app/shared/http/index.ts";
 import { bigEndian } from "../../../src/core/base/index.ts";
 import { inPieces } from "../../support/storage/blob-rules.ts";
@@ -16,7 +16,7 @@ const framed = (bytes: Uint8Array): Buffer => Buffer.concat([bigEndian(bytes.len
 
 test("records are the same however their body is cut, and a body must end with one", () =>
   fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.uint8Array({ maxLength: 20 }), { minLength: 1 }),
       fc.integer({ min: 1, max: 60 }),
       async (records, pieceBytes) => {

@@ -264,8 +264,8 @@ describe("imports from npm registries", () => {
     const { "node_modules/g": only } = packages;
     await writeFile(lock, JSON.stringify({ packages: { "node_modules/g": only } }));
     await assert.rejects(imported({ lock }), /no packages from the registry were selected/);
-    await writeFile(lock, "# yarn lockfile v1");
-    await assert.rejects(imported({ lock }), /is not JSON; --lock takes the package-lock\.json/);
+    await writeFile(lock, "# no lock file");
+    await assert.rejects(imported({ lock }), /is not JSON; --lock takes a package-lock\.json/);
   });
 
   test("npm, pnpm and yarn install an imported part, from tarballs that the registry names in its own way", async () => {

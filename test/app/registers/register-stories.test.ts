@@ -198,7 +198,7 @@ async function tell(seed: number, root: string): Promise<void> {
     },
     replace: (host) => {
       const next = new Set(membersOf().filter((one) => one !== host && world.random.chance(0.7)));
-      for (const size = pick([4, 4, 5]); next.size < size; ) next.add(pick(hosts));
+      for (const size = pick([4, 4, 5]); next.size < size;) next.add(pick(hosts));
       if ([...next].filter(({ isFaulty }) => isFaulty).length > 1) return false;
       world.begin(
         [...next].map(({ sim }) => sim),

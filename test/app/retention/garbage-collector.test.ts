@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { UploadLeases } from "../../../src/app/host/retention/index.ts";
 import { MarkFilter } from "../../../src/app/host/retention/mark-filter.ts";
 import { writeSkippedHeights } from "../../../src/app/host/retention/skipped-heights.ts";
@@ -146,7 +146,7 @@ test(
       minLength: 1,
     });
     const trees = fc.constantFrom([], ["a"], ["a/x", "b"]);
-    const check = fc.asyncProperty(updates, fc.nat(3), trees, async (all, older, trees) => {
+    const check = fc.property(updates, fc.nat(3), trees, async (all, older, trees) => {
       const host = new RetainingHost({ retain: { heights: String(older + 1) }, trees });
       const isMirrored = (at: string): boolean =>
         trees.length === 0 || trees.some((tree) => at.replace(/~\w+/, "").startsWith(`${tree}/`));

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { SimStateStore } from "../../../sim/index.ts";
 import type { Need, PublishedFile } from "../../../src/app/host/content/index.ts";
 import { MirroredTrees } from "../../../src/app/host/retention/mirrored-trees.ts";
@@ -17,11 +17,11 @@ type History = readonly (readonly [path: string, digest: string | undefined])[];
 const levelOf = (need: Need, file: PublishedFile): string =>
   (["required", "best-effort"] as const).find((level) => need(file, level)) ?? "no";
 
-test("property: only content that a retained height still has is fetched", () => {
+test("property: only content that a retained height still has is fetched", async () => {
   const path = fc.constantFrom("a", "b", "c");
   const content = fc.constantFrom("1", "2", undefined);
   const history: fc.Arbitrary<History> = fc.array(fc.tuple(path, content), { minLength: 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(history, fc.constantFrom("all", "1", "2", "5"), (changes, heights) => {
       const at = (height: number, name: string): string | undefined =>
         changes.slice(0, height).findLast(([changed]) => changed === name)?.[1];

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { ServerPool } from "../../../src/app/client/verify/read/server-pool.ts";
 import { findOverlap } from "../../../src/app/shared/delta/index.ts";
@@ -42,7 +42,7 @@ describe("the overlap of a file with its earlier version", () => {
       fc.nat(300).map((length) => new Uint8Array(length)),
     );
     await fc.assert(
-      fc.asyncProperty(bytes, bytes, async (remote, local) => {
+      fc.property(bytes, bytes, async (remote, local) => {
         const { prefix, suffix } = await overlap(remote, local);
         assert.ok(prefix + suffix <= Math.min(remote.length, local.length));
         assert.deepEqual(remote.subarray(0, prefix), local.subarray(0, prefix));

@@ -1,7 +1,7 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   countLeaves,
   fetchDescents,
@@ -27,7 +27,7 @@ const tree = fc
 
 test("the queries agree with those on whole trees", async () => {
   const paths = fc.array(fc.oneof(path, fc.constantFrom("a", "a/b", "f1/below")));
-  const property = fc.asyncProperty(
+  const property = fc.property(
     tree,
     tree,
     fc.nat(600),

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   type Evidence,
   encodeEvidence,
@@ -364,7 +364,7 @@ describe("ordered opinions", () => {
     assert.equal(held(replica, 1), "suspected");
   });
 
-  test("property: the state decodes to itself after every message", () => {
+  test("property: the state decodes to itself after every message", async () => {
     const message = fc.oneof(
       fc
         .record({ by: fc.nat(3), serial: fc.nat(9) })
@@ -375,7 +375,7 @@ describe("ordered opinions", () => {
         .record({ by: fc.nat(3), round: fc.integer({ min: 1, max: 3 }) })
         .map(({ by, round }) => report(twins(by, round))),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(message, { maxLength: 12 }), (messages) => {
         const [one, two] = [new Replica(), new Replica()];
         for (const each of messages) {

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeEvidence } from "../../../src/core/accountability/evidence.ts";
 import {
   type Evidence,
@@ -174,9 +174,9 @@ describe("nobody is convicted for", () => {
     refused({ kind: "contradicting-checkpoint", author: slot(3).author, size: 6, first, second });
   });
 
-  test("any combination of honestly signed statements", tier("ci"), () => {
+  test("any combination of honestly signed statements", tier("ci"), async () => {
     const works = honestWorks(cast, castOf(4, { name: "another" }));
-    fc.assert(
+    await fc.assert(
       fc.property(works, (evidence) => {
         const verdict = verdictOf(evidence);
         assert.ok(!verdict.ok, verdict.ok ? verdict.value.detail : "");
@@ -185,9 +185,9 @@ describe("nobody is convicted for", () => {
     );
   });
 
-  test("any combination of honestly signed statements with changed bytes", tier("ci"), () => {
+  test("any combination of honestly signed statements with changed bytes", tier("ci"), async () => {
     const works = honestWorks(cast, castOf(4, { name: "another" }));
-    fc.assert(
+    await fc.assert(
       fc.property(works, edits, (evidence, edit) => {
         const wire = edited(encodeEvidence(cast.network, evidence), edit);
         const verdict = judge(wire, cast.court);
@@ -322,11 +322,11 @@ describe("valid evidence with changed bytes", () => {
     test(
       `${kind}: changes convict the same offender of the same offence, or nobody`,
       kind === "equivocation" ? {} : tier("ci"),
-      () => {
+      async () => {
         const wire = encodeEvidence(cast.network, evidenceOf(kind, cast));
         const truth = judge(wire, cast.court);
         assert.ok(truth.ok);
-        fc.assert(
+        await fc.assert(
           fc.property(edits, (edit) => {
             const changed = edited(wire, edit);
             const verdict = judge(changed, cast.court);
@@ -353,7 +353,7 @@ describe("valid evidence with changed bytes", () => {
     });
   }
 
-  test("arbitrary bytes are refused, and never throw", () => {
+  test("arbitrary bytes are refused, and never throw", async () => {
     const value: fc.Arbitrary<Value> = fc.letrec<{ value: Value }>((tie) => ({
       value: fc.oneof(
         { depthSize: "medium", withCrossShrink: true },
@@ -367,13 +367,13 @@ describe("valid evidence with changed bytes", () => {
       ),
     })).value;
     const group = Buffer.from(cast.network.group, "hex");
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(6), value, (kind, body) => {
         assert.equal(judge(encode([1, group, kind, body]), cast.court).ok, false);
       }),
       { numRuns: 5000 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         assert.equal(judge(bytes, cast.court).ok, false);
       }),

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Backoff } from "../../../src/core/base/index.ts";
 
 test("delays double from the first one, and stay at the maximum", () => {
@@ -10,12 +10,12 @@ test("delays double from the first one, and stay at the maximum", () => {
   assert.deepEqual(delays, [100, 200, 400, 500, 500]);
 });
 
-test("the nth delay since the last reset is min(firstMs × 2^n, maxMs)", () => {
+test("the nth delay since the last reset is min(firstMs × 2^n, maxMs)", async () => {
   const calls = fc.array(fc.constantFrom("next", "next", "next", "reset"), {
     maxLength: 60,
     size: "max",
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(1000), fc.nat(10_000), calls, (firstMs, spanMs, sequence) => {
       const maxMs = firstMs + spanMs;
       const backoff = new Backoff({ firstMs, maxMs });

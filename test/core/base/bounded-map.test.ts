@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { BoundedMap, BoundedSet, InvariantError } from "../../../src/core/base/index.ts";
 
 const evictions = ["oldest", "least-recent", "all"] as const;
@@ -86,8 +86,8 @@ const calls = fc.array(
 
 for (const eviction of evictions)
   describe(`eviction "${eviction}"`, () => {
-    test("a bounded map matches the model after every call", () => {
-      fc.assert(
+    test("a bounded map matches the model after every call", async () => {
+      await fc.assert(
         fc.property(capacity, calls, (max, sequence) => {
           const map = new BoundedMap<number, number | undefined>(max, eviction);
           const model = new Model(max, eviction);
@@ -103,8 +103,8 @@ for (const eviction of evictions)
       );
     });
 
-    test("a bounded set matches the keys of the model after every call", () => {
-      fc.assert(
+    test("a bounded set matches the keys of the model after every call", async () => {
+      await fc.assert(
         fc.property(capacity, calls, (max, sequence) => {
           const set = new BoundedSet<number>(max, eviction);
           const model = new Model(max, eviction);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { createHash, sign } from "node:crypto";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   bigEndian,
   Digest,
@@ -42,8 +42,8 @@ import { realSigner } from "../../support/consensus/dag-world.ts";
 import { newKeyPair } from "../../support/key-pair.ts";
 
 describe("bytes", () => {
-  test("hex, base64 and big-endian numbers decode to what was encoded", () => {
-    fc.assert(
+  test("hex, base64 and big-endian numbers decode to what was encoded", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
         assert.deepEqual(fromHex(toHex(bytes)), bytes);
         assert.equal(toHex(bytes), Buffer.from(bytes).toString("hex"));
@@ -51,7 +51,7 @@ describe("bytes", () => {
         assert.deepEqual(fromBase64(toBase64(bytes)), bytes);
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(2 ** 31 - 1), fc.nat(2 ** 31 - 1), (a, b) => {
         assert.equal(readBigEndian(bigEndian(a, 6)), a);
         assert.equal(Math.sign(Buffer.compare(bigEndian(a, 6), bigEndian(b, 6))), Math.sign(a - b));
@@ -88,7 +88,7 @@ describe("bytes", () => {
 });
 
 describe("canonical CBOR (RFC 8949 §4.2.1)", () => {
-  test("property: a value decodes to itself, and has one encoding", () => {
+  test("property: a value decodes to itself, and has one encoding", async () => {
     const leaf = fc.oneof(
       fc.integer({ min: -(2 ** 53) + 1, max: 2 ** 53 - 1 }),
       fc.string(),
@@ -99,7 +99,7 @@ describe("canonical CBOR (RFC 8949 §4.2.1)", () => {
     const value = fc.letrec((tie) => ({
       any: fc.oneof({ maxDepth: 4 }, leaf, fc.array(tie("any"), { maxLength: 5 })),
     })).any;
-    fc.assert(
+    await fc.assert(
       fc.property(value, (item) => {
         const bytes = encode(item as never);
         const decoded = decode(bytes);
@@ -131,7 +131,7 @@ describe("canonical CBOR (RFC 8949 §4.2.1)", () => {
     test(`refuses ${name}`, () => assert.equal(decode(fromHex(hex)).ok, false));
   }
 
-  test("property: arbitrary bytes are refused or canonical, and never throw", () => {
+  test("property: arbitrary bytes are refused or canonical, and never throw", async () => {
     const head = fc.constantFrom(
       0x18,
       0x38,
@@ -150,7 +150,7 @@ describe("canonical CBOR (RFC 8949 §4.2.1)", () => {
     const likely = fc
       .tuple(fc.array(head, { maxLength: 4 }), tail)
       .map(([heads, rest]) => Uint8Array.from([...heads, ...rest]));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 64 }), likely), (bytes) => {
         const decoded = decode(bytes);
         if (decoded.ok) assert.deepEqual(encode(decoded.value), bytes);

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { KeySpaceMap, Overlay } from "../../../src/core/base/index.ts";
 import { tier } from "../../support/scope.ts";
 
@@ -24,8 +24,8 @@ const part = fc.oneof(
 test(
   "property: an overlay returns the newest value of each key, copied or adopted",
   tier("ci"),
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(fc.array(part, { maxLength: 8 }), key, key, (parts, start, end) => {
         const overlay = new Overlay<number | undefined>();
         const model = new Map<string, number | undefined>();

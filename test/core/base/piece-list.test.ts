@@ -1,11 +1,11 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes, PieceList } from "../../../src/core/base/index.ts";
 
-test("a body takes one piece for every 4096 bytes at most, however it is divided", () => {
-  fc.assert(
+test("a body takes one piece for every 4096 bytes at most, however it is divided", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom(0, 1, 100, 4095, 9000), { size: "large" }), (lengths) => {
       const sent = lengths.map((length, i) => new Uint8Array(length).fill(i));
       const list = new PieceList();

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { Prng, type PublicKey } from "../../../src/core/base/index.ts";
 import {
@@ -68,13 +68,13 @@ describe("mirror records", () => {
 });
 
 describe("the neighbours of a host", () => {
-  test("a host chooses the same neighbours in whatever order records arrive", () => {
+  test("a host chooses the same neighbours in whatever order records arrive", async () => {
     const records = Array.from({ length: 40 }, (_, i) => recordOf(`h${i}`));
     const all = viewOf(1);
     for (const record of records) all.offer(record, nowS);
     const expected = all.neighbours.map(({ key }) => key).sort();
     assert.ok(expected.length > 8 && expected.length <= 16);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.shuffledSubarray(records, { minLength: 40 }),
         fc.array(fc.nat(39), { maxLength: 200 }),
@@ -419,9 +419,9 @@ describe("serving many hosts", () => {
     assert.equal(offers.flat().length, sizes.length);
   });
 
-  test("piece requests: each piece once, the rarest first, no holder overloaded", () => {
+  test("piece requests: each piece once, the rarest first, no holder overloaded", async () => {
     const holding = fc.array(fc.uniqueArray(fc.nat(29)), { minLength: 1, maxLength: 6 });
-    fc.assert(
+    await fc.assert(
       fc.property(holding, fc.nat(), (has, seed) => {
         const holders = has.map((pieces, i) => ({
           source: `s${i}`,

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { limits, Prng } from "../../../src/core/base/index.ts";
 import { type SignedRecord, signRecord } from "../../../src/core/broadcast/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -142,9 +142,9 @@ describe("copies", () => {
     assert.equal(countCopies(mirrors, { tree: "data", path: "2026/may" }).newest, 3);
   });
 
-  test("property: as many mirrors with capacity adopt a tree as copies are missing", () => {
+  test("property: as many mirrors with capacity adopt a tree as copies are missing", async () => {
     const names = fc.uniqueArray(fc.integer({ min: 0, max: 99 }), { minLength: 1, maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(names, fc.integer({ min: 1, max: 8 }), fc.nat(3), (ids, copies, full) => {
         const firm = Array.from({ length: full }, (_, i) => held(mirror(`full${i}`)));
         const spare = ids.map((id) => held(mirror(`m${id}`, { trees: ["mine"], spareBytes: 100 })));

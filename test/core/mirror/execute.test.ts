@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author, limits } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
 import { rootOf } from "../../../src/core/crypto/index.ts";
@@ -218,13 +218,13 @@ describe("the mirror state machine", () => {
     assert.deepEqual(replica.outcomes(), ["published", "expired"]);
   });
 
-  test("invalid messages are ignored with an event, and never throw", () => {
+  test("invalid messages are ignored with an event, and never throw", async () => {
     const replica = new Replica(admin, [alice]);
     const { message } = update(replica, alice, [put("a", "1")]);
     const forged = Uint8Array.from(message.bytes);
     forged[forged.length - 1] = (forged.at(-1) ?? 0) ^ 1;
     replica.run([{ ...message, bytes: forged }]);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 80 }),
         fc.integer({ min: 0, max: 9 }),

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author, defined } from "../../../src/core/base/index.ts";
 import {
   messageKinds,
@@ -63,7 +63,7 @@ test(
   },
 );
 
-test("a key keeps a sharing that enough honest writers confirmed, until its committee has changed twice", () => {
+test("a key keeps a sharing that enough honest writers confirmed, until its committee has changed twice", async () => {
   const resharing = fc.record({
     // Mostly the same committee.
     replaced: fc.integer({ min: 0, max: 30 }),
@@ -101,7 +101,7 @@ test("a key keeps a sharing that enough honest writers confirmed, until its comm
       if (good !== undefined && good.changes + 2 > changes) assert.ok(stored.some(isGood));
     }
   });
-  fc.assert(holds, { numRuns: 1000 });
+  await fc.assert(holds, { numRuns: 1000 });
 });
 
 test(

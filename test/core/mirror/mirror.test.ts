@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Digest, runToEnd } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -33,12 +33,12 @@ class Memory {
 const nameOf = fc.integer({ min: 0, max: 60 }).map((i) => `n${i}`);
 
 describe("directories", () => {
-  test("property: equal sets of entries have equal roots, whatever edits led to them", () => {
+  test("property: equal sets of entries have equal roots, whatever edits led to them", async () => {
     const edits = fc.array(
       fc.tuple(nameOf, fc.option(fc.integer({ min: 0, max: 5 }), { nil: undefined })),
       { maxLength: 200 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(edits, fc.integer({ min: 1, max: 30 }), (list, batch) => {
         const memory = new Memory();
         const model = new Map<string, Leaf>();
@@ -197,9 +197,9 @@ describe("change lists", () => {
     assert.deepEqual(applied, { kind: "conflict", paths: ["a"] });
   });
 
-  test("property: change lists have the same result as in the reference implementation", () => {
+  test("property: change lists have the same result as in the reference implementation", async () => {
     let applied = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.array(change, { minLength: 1, maxLength: 5 }), { maxLength: 12 }),
         (lists) => {

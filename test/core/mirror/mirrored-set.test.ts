@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -62,8 +62,8 @@ test("a directory held in part in one tree is still visited as a whole in anothe
     assert.equal(walked(files, new MirroredSet(patterns)).size, 2, patterns.join());
 });
 
-test("property: a walk visits exactly the held files", () => {
-  fc.assert(
+test("property: a walk visits exactly the held files", async () => {
+  await fc.assert(
     fc.property(
       fc.uniqueArray(path, { maxLength: 25 }),
       fc.array(fc.array(name, { minLength: 1, maxLength: 3 }), { maxLength: 3 }),

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   Author,
   type Digest,
@@ -105,10 +105,10 @@ describe("the cost of a change list is bounded by its length", () => {
     );
   });
 
-  test("property: an accepted list makes no more nodes than its length allows", () => {
+  test("property: an accepted list makes no more nodes than its length allows", async () => {
     const name = fc.constantFrom("a", "b", "c", "dd", "e-e");
     const path = fc.array(name, { minLength: 1, maxLength: 100 }).map((names) => names.join("/"));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uniqueArray(path, { minLength: 1, maxLength: 300 }), (paths) => {
         const list = listOf(paths, { expect: "anything" });
         const read = decodeChanges(list);

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author, limits } from "../../../src/core/base/index.ts";
 import { type Signer, sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -139,9 +139,9 @@ test("no update can write the tree of notices", () => {
   assert.deepEqual(replica.outcomes(), ["not-permitted"]);
 });
 
-test("a notice with a changed byte has no effect", () => {
+test("a notice with a changed byte has no effect", async () => {
   const [replica, bytes] = [granted(), encodeTakedown(notice(admin, []))];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), (at, mask) => {
       order(
         replica,

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author } from "../../../src/core/base/index.ts";
 import { divide } from "../../../src/core/opinion/index.ts";
 
@@ -59,9 +59,9 @@ const isHostile = ({ members, edges }: Graph): boolean =>
   members.some((a) => members.some((b) => edges.has(name(a, b))));
 
 describe("dividing a group", () => {
-  test("a group is divided if some are hostile, two sides exist and neither has a quorum", () => {
+  test("a group is divided if some are hostile, two sides exist and neither has a quorum", async () => {
     const seen = new Map<string, number>();
-    fc.assert(
+    await fc.assert(
       fc.property(graphs, (graph) => {
         const division = dividing(graph);
         const answer = division.kind === "refused" ? division.code : "split";
@@ -80,8 +80,8 @@ describe("dividing a group", () => {
       assert.ok((seen.get(answer) ?? 0) > 30, `${answer} ${seen.get(answer)}`);
   });
 
-  test("every member is on exactly one side, and no side has hostile members", () => {
-    fc.assert(
+  test("every member is on exactly one side, and no side has hostile members", async () => {
+    await fc.assert(
       fc.property(graphs, (graph) => {
         const division = dividing({ ...graph, quorum: 99 });
         if (division.kind === "refused") return;
@@ -103,8 +103,8 @@ describe("dividing a group", () => {
     );
   });
 
-  test("the division does not depend on the order of the members", () => {
-    fc.assert(
+  test("the division does not depend on the order of the members", async () => {
+    await fc.assert(
       fc.property(graphs, (graph) => {
         const sorted = { ...graph, members: graph.members.toSorted((a, b) => a - b) };
         const { edges, links, quorum } = graph;

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author } from "../../../src/core/base/index.ts";
 import type { PhiAccrual } from "../../../src/core/opinion/detector.ts";
 import {
@@ -109,8 +109,8 @@ describe("every detector", () => {
       assert.equal(trial.opinion(deadMs + 1), "ok");
     });
 
-    test(`${kind}: wake times are exact after any observations`, () => {
-      fc.assert(
+    test(`${kind}: wake times are exact after any observations`, async () => {
+      await fc.assert(
         fc.property(sights, (seen) => {
           const trial = new Trial(kind, { suspectAfterMs: 700, deadAfterMs: 3000 });
           let atMs = 0;
@@ -120,7 +120,7 @@ describe("every detector", () => {
             assertExact(trial.detector, atMs);
           }
           const opinions: Opinion[] = [trial.opinion(atMs)];
-          for (let next = atMs; opinions.length < 9; ) {
+          for (let next = atMs; opinions.length < 9;) {
             const at = assertExact(trial.detector, next);
             if (at === undefined) return;
             next = at;
@@ -187,12 +187,12 @@ describe("each detector", () => {
     assert.equal(late.opinion(5_000_000 + waitLimitMs), "suspected");
   });
 
-  test("phi: φ is the threshold at the wait limit, and rises with the wait", () => {
+  test("phi: φ is the threshold at the wait limit, and rises with the wait", async () => {
     for (const phi of [1, 3, 8, 12]) {
       const detector = new Trial("adaptive", { phi }).rounds(1, 50, { lateSinceMs: 70 })
         .detector as PhiAccrual;
       assert.ok(Math.abs(detector.phi(detector.waitLimitMs) - phi) < 1e-6);
-      fc.assert(
+      await fc.assert(
         fc.property(fc.nat(5000), fc.integer({ min: 1, max: 500 }), (wait, more) =>
           assert.ok(detector.phi(wait) < detector.phi(wait + more) || detector.phi(wait) > 300),
         ),
@@ -326,7 +326,7 @@ describe("the watch over all others", () => {
       watch.onRound(5, 0);
       bring(watch, [1, 2], 4, 0);
       watch.poll(0);
-      for (let atMs = 0; atMs < 4000; ) {
+      for (let atMs = 0; atMs < 4000;) {
         const next = watch.wakeAtMs(atMs);
         assert.ok(next !== undefined && next > atMs);
         const idle = watch.poll(Math.max(atMs, next - 1));

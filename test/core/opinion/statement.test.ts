@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
 import { signingBytes, taggedDigest } from "../../../src/core/crypto/index.ts";
@@ -41,7 +41,7 @@ const codeOf = (wire: Uint8Array, of = network): string => {
 };
 
 describe("a signed opinion", () => {
-  test("property: a signed opinion decodes to itself", () => {
+  test("property: a signed opinion decodes to itself", async () => {
     const codes = ["punctual", "no-link", "no-block", "silent", "operator"] as const;
     const statements = fc.record({
       opinion: fc.constantFrom(...opinions),
@@ -53,7 +53,7 @@ describe("a signed opinion", () => {
       }),
       serial: fc.maxSafeNat().map((serial) => serial % 2 ** 48),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(statements, (over) => {
         const statement = statementOf(1, 2, over);
         const read = readStatement(signed(statement), network, verifier);
@@ -89,7 +89,7 @@ describe("a signed opinion", () => {
     assert.equal(codeOf(under("possession")), "BAD_SIGNATURE");
   });
 
-  test("changed and arbitrary bytes are refused, and never throw", () => {
+  test("changed and arbitrary bytes are refused, and never throw", async () => {
     const wire = signed(statementOf(1, 2));
     for (let at = 0; at < wire.length; at++) {
       for (const bit of [1, 128]) {
@@ -98,7 +98,7 @@ describe("a signed opinion", () => {
         assert.notEqual(codeOf(bent), "ok", `byte ${at}`);
       }
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         assert.notEqual(codeOf(bytes), "ok");
       }),
@@ -138,14 +138,14 @@ test("reasons have a text for people", () => {
 });
 
 describe("the matrix of opinions", () => {
-  test("property: the matrix keeps the newest opinion of each pair, in any order", () => {
+  test("property: the matrix keeps the newest opinion of each pair, in any order", async () => {
     const one = fc.record({
       by: fc.nat(2),
       about: fc.nat(2),
       serial: fc.nat(5),
       opinion: fc.constantFrom(...opinions),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(one, { maxLength: 30 }), (said) => {
         let matrix: OpinionMatrix = matrixOf([]);
         const counted: Statement[] = [];

@@ -244,7 +244,10 @@ test("evidence against writers of both PBFT algorithms decodes to itself", () =>
       const wire = encodeEvidence(network, { kind: "consensus", proof });
       const read = decodeEvidence(wire, kinds);
       assert.ok(read.ok, read.ok ? "" : read.error.detail);
-      assert.deepEqual(read.value.evidence, { kind: "consensus", proof });
+      assert.deepEqual(
+        structuredClone(read.value.evidence),
+        structuredClone({ kind: "consensus", proof }),
+      );
     }
   }
 });

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { limits } from "../../../src/core/base/index.ts";
 import { consistencyProof, sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -28,8 +28,8 @@ const paths = fc
   .map((all) => all.filter((one) => !all.some((other) => other.startsWith(`${one}/`))));
 
 describe("a proof of a path", () => {
-  test("property: a proof shows the digest of a file, or that the path is absent", () => {
-    fc.assert(
+  test("property: a proof shows the digest of a file, or that the path is absent", async () => {
+    await fc.assert(
       fc.property(paths, name, (all, other) => {
         if (all.length === 0) return;
         const [first = ""] = all;
@@ -70,12 +70,12 @@ describe("a proof of a path", () => {
     assert.ok(!grafted.ok && grafted.error.code === "WRONG_PROOF");
   });
 
-  test("property: a proof with a changed byte is refused or tells the truth", () => {
+  test("property: a proof with a changed byte is refused or tells the truth", async () => {
     const written = provenIn(committee, ["a", "b/c"], "demo/a");
     const right = JSON.stringify(checkPathProof(trust, written));
     const besides = checkPathProof(trust, provenIn(committee, ["a", "b/c"], "demo/b"));
     assert.ok(besides.ok && besides.value.entry?.kind === "directory");
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(written.length - 1), fc.integer({ min: 1, max: 127 }), (at, by) => {
         const code = written.charCodeAt(at) ^ by;
         const changed = written.slice(0, at) + String.fromCharCode(code) + written.slice(at + 1);
@@ -121,7 +121,7 @@ describe("a proof of a path", () => {
     },
   );
 
-  test("text that is not a proof is refused", () => {
+  test("text that is not a proof is refused", async () => {
     for (const text of [
       "",
       "\n\n",
@@ -129,7 +129,7 @@ describe("a proof of a path", () => {
       "x".repeat(limits.proofBytesMax + 1),
     ])
       assert.equal(checkPathProof(trust, text).ok, false);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit: "binary" }), (text) => !checkPathProof(trust, text).ok),
     );
   });
@@ -144,8 +144,8 @@ describe("a proof that a log only grew", () => {
     return { log, older, newer: log.note() };
   };
 
-  test("property: a consistency proof holds between any two sizes, and not for a fork", () => {
-    fc.assert(
+  test("property: a consistency proof holds between any two sizes, and not for a fork", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 300 }), fc.nat(300), (from, more) => {
         const { log, older, newer } = grown(from, from + more);
         const hashes = consistencyProof(from, from + more, log.read);

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author, Digest, Height, limits } from "../../../src/core/base/index.ts";
 import {
   type AcceptedBatch,
@@ -82,8 +82,8 @@ describe("a host's own blocks are valid, whatever it has to submit", () => {
     );
   };
 
-  test("property: every payload of a queue is valid, even after parts were put back", () => {
-    fc.assert(
+  test("property: every payload of a queue is valid, even after parts were put back", async () => {
+    await fc.assert(
       fc.property(fc.array(segments, { maxLength: 40 }), fc.array(fc.boolean()), (draws, backs) => {
         const queue = new PayloadQueue();
         const pushed: number[] = [];

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Author, type Digest } from "../../../src/core/base/index.ts";
 import { type AcceptedBatch, segmentOf } from "../../../src/core/consensus/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -109,42 +109,46 @@ describe("a long execution proceeds in time slices", () => {
     .map((names) => names.join("/"));
   const list = fc.tuple(fc.uniqueArray(path, { minLength: 1, maxLength: 20 }), fc.boolean());
 
-  test("property: execution in slices has the same effects in the same order", tier("ci"), () => {
-    fc.assert(
-      fc.property(
-        fc.array(fc.array(list, { minLength: 1, maxLength: 3 }), { minLength: 1, maxLength: 4 }),
-        fc.integer({ min: 1, max: 15 }),
-        (batches, workAtOnce) => {
-          const [whole, sliced] = [new Host(Number.MAX_SAFE_INTEGER), new Host(workAtOnce)];
-          for (const [i, lists] of batches.entries()) {
-            const updates = lists.map(([paths, isDeleting]) => publishing(paths, isDeleting));
-            const batch = batchOf(i + 1, updates);
-            for (const host of [whole, sliced]) {
-              for (const { bytes } of updates)
-                host.changes.set(changesDigest(bytes), new EncodedChanges(bytes));
-              // A batch that arrives during an execution waits.
-              host.take(host.executor.accept(batch));
+  test(
+    "property: execution in slices has the same effects in the same order",
+    tier("ci"),
+    async () => {
+      await fc.assert(
+        fc.property(
+          fc.array(fc.array(list, { minLength: 1, maxLength: 3 }), { minLength: 1, maxLength: 4 }),
+          fc.integer({ min: 1, max: 15 }),
+          (batches, workAtOnce) => {
+            const [whole, sliced] = [new Host(Number.MAX_SAFE_INTEGER), new Host(workAtOnce)];
+            for (const [i, lists] of batches.entries()) {
+              const updates = lists.map(([paths, isDeleting]) => publishing(paths, isDeleting));
+              const batch = batchOf(i + 1, updates);
+              for (const host of [whole, sliced]) {
+                for (const { bytes } of updates)
+                  host.changes.set(changesDigest(bytes), new EncodedChanges(bytes));
+                // A batch that arrives during an execution waits.
+                host.take(host.executor.accept(batch));
+              }
             }
-          }
-          whole.finish();
-          sliced.finish();
-          assert.equal(whole.pauses, 0);
-          assert.ok(sliced.pauses > 0);
-          const seen = (host: Host): unknown[] =>
-            host.effects.filter(({ type }) => type !== "accepted");
-          assert.deepEqual(seen(sliced), seen(whole));
-          assert.deepEqual(encodeState(sliced.executor.state), encodeState(whole.executor.state));
-          assert.deepEqual(new Map([...sliced.data].sort()), new Map([...whole.data].sort()));
-        },
-      ),
-    );
-  });
+            whole.finish();
+            sliced.finish();
+            assert.equal(whole.pauses, 0);
+            assert.ok(sliced.pauses > 0);
+            const seen = (host: Host): unknown[] =>
+              host.effects.filter(({ type }) => type !== "accepted");
+            assert.deepEqual(seen(sliced), seen(whole));
+            assert.deepEqual(encodeState(sliced.executor.state), encodeState(whole.executor.state));
+            assert.deepEqual(new Map([...sliced.data].sort()), new Map([...whole.data].sort()));
+          },
+        ),
+      );
+    },
+  );
 
   test("a batch has no effect before it is complete, and a missing list is requested", () => {
     const host = new Host(10);
     const update = publishing(["a", "b/c", "b/d"], false);
     assert.ok(host.take(host.executor.accept(batchOf(1, [update]))));
-    for (let left = true; left; ) {
+    for (let left = true; left;) {
       assert.equal(host.executor.state.commit.index, 0);
       assert.equal(host.data.size, 0);
       left = host.take(host.executor.run());

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Evidence, encodeEvidence, judge } from "../../../src/core/accountability/index.ts";
 import { Author } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
@@ -183,9 +183,9 @@ describe("a plan to split", () => {
     assert.equal(codeOf(planOf({ parent: { ...parent, group: digestOf("x") } })), "WRONG_GROUP");
   });
 
-  test("property: a plan with a changed byte is refused or gets another id", () => {
+  test("property: a plan with a changed byte is refused or gets another id", async () => {
     const { wire } = planOf();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(wire.length - 1), fc.integer({ min: 1, max: 255 }), (at, xor) => {
         const bent = Uint8Array.from(wire);
         bent[at] = (bent[at] ?? 0) ^ xor;
@@ -300,7 +300,7 @@ class Hosts {
   }
 
   settle(): void {
-    for (let isBusy = true; isBusy; ) {
+    for (let isBusy = true; isBusy;) {
       const effects = all.map((at) => this.hosts[at]?.poll(this.certified[at]) ?? []);
       isBusy = effects.some(({ length }) => length > 0);
       for (const at of all) for (const effect of effects[at] ?? []) this.#on(at, effect);
@@ -496,8 +496,8 @@ describe("agreeing on a split", () => {
     assert.deepEqual(four.evidence, []);
   });
 
-  test("property: arbitrary bytes from a peer are refused, and never throw", () => {
-    fc.assert(
+  test("property: arbitrary bytes from a peer are refused, and never throw", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 99 }), (bytes) => {
         assert.equal(four.hosts[0]?.onMessage(Author(1), bytes, 0).ok, false);
         const around = encode([plan.wire, true, bytes]);

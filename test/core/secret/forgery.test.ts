@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes as random } from "node:crypto";
 import { describe, it } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes, defined, fromHex, PublicKey, toHex } from "../../../src/core/base/index.ts";
 import {
   Ed25519Verifier,
@@ -80,11 +80,11 @@ const choices = fc.record({
 });
 type Choices = typeof choices extends fc.Arbitrary<infer T> ? T : never;
 
-function always(property: (chosen: Choices) => void): void {
+async function always(property: (chosen: Choices) => void): Promise<void> {
   const examples = [false, true].map((labelsProofs): [Choices] => [
     { index: 1, by: 1, other: 2, labelsProofs, isRight: !labelsProofs },
   ]);
-  fc.assert(fc.property(choices, property), {
+  await fc.assert(fc.property(choices, property), {
     examples,
     numRuns: draws(2, 24, 200),
   });

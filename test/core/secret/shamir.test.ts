@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { evaluate, lagrangeCoefficientsAt, weightedSum } from "../../../src/core/secret/gf256.ts";
 import { restoreSecret, type SecretShare, splitSecret } from "../../../src/core/secret/index.ts";
 
@@ -18,8 +18,8 @@ const forged = (share: SecretShare): SecretShare => ({
   bytes: share.bytes.map((byte, i) => (i % 7 === 3 ? byte ^ 1 : byte)),
 });
 
-test("a polynomial through some of its points is the same one", () => {
-  fc.assert(
+test("a polynomial through some of its points is the same one", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 6 }), fc.nat(255), (coefficients, at) => {
       const places = Array.from(coefficients, (_, i) => i + 1);
       const values = places.map((place) => evaluate([...coefficients], place));

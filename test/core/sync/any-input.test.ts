@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Prng } from "../../../src/core/base/index.ts";
 import { noProgress, PlumtreeBroadcast } from "../../../src/core/broadcast/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
@@ -93,7 +93,7 @@ function assertBounded({ open, requests }: LoopHost): void {
 }
 
 // `LoopHost.step` asserts that every step ends with a wake in the next three seconds.
-test("after any inputs, the loop wakes soon, has few open requests, and visits every writer again", () => {
+test("after any inputs, the loop wakes soon, has few open requests, and visits every writer again", async () => {
   const check = (isWriter: boolean, hasConfigured: boolean, script: readonly Command[]): void => {
     const sources = { committee, faults: { f, c: 0 }, configured: hasConfigured ? configured : [] };
     const host = new LoopHost({ position: { isWriter }, sources });
@@ -114,7 +114,7 @@ test("after any inputs, the loop wakes soon, has few open requests, and visits e
     const visited = host.sent("batches").slice(before);
     assert.ok(committee.every((writer) => visited.some(({ source }) => source === writer)));
   };
-  fc.assert(fc.property(fc.boolean(), fc.boolean(), commands, check), {
+  await fc.assert(fc.property(fc.boolean(), fc.boolean(), commands, check), {
     numRuns: draws(60, 600, 6000),
   });
 });

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Prng } from "../../../src/core/base/index.ts";
 import { noProgress, PlumtreeBroadcast } from "../../../src/core/broadcast/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
@@ -162,7 +162,7 @@ class Download {
   }
 }
 
-test("whatever f writers and all neighbours respond, a download keeps a fifth of its rate, with few open requests", () => {
+test("whatever f writers and all neighbours respond, a download keeps a fifth of its rate, with few open requests", async () => {
   const check = (given: Scenario): void => {
     const download = new Download(given);
     const { host } = download;
@@ -178,5 +178,5 @@ test("whatever f writers and all neighbours respond, a download keeps a fifth of
       );
     }
   };
-  fc.assert(fc.property(scenario, check), { numRuns: draws(30, 150, 1000) });
+  await fc.assert(fc.property(scenario, check), { numRuns: draws(30, 150, 1000) });
 });

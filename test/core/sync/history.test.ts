@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   empty,
   LoopHost,
@@ -124,7 +124,7 @@ test("a reader with configured sources needs only one of them to respond", () =>
   assert.equal(host.loop.isHistoryGone, true);
 });
 
-test("old batches never count as gone while one honest source keeps them", () => {
+test("old batches never count as gone while one honest source keeps them", async () => {
   const others = fc.constantFrom(gone, gone, gone, empty, sick, silent, trickling);
   // A line of 64 kB/s or more. The host's own disk may fail at any response, or another source may overtake it.
   const responses = fc.record({
@@ -137,7 +137,7 @@ test("old batches never count as gone while one honest source keeps them", () =>
     responses: fc.array(responses, { minLength: 1, maxLength: 8 }),
     seed: fc.nat(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(worlds, ({ others, responses, seed }) => {
       const committee = namesOf("w", others.length + 1);
       const sources = { committee, faults: { f: Math.floor(committee.length / 3), c: 0 } };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { fromBase64, Prng, type PublicKey, toHex } from "../../../src/core/base/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
@@ -68,8 +68,8 @@ describe("signed time (RFC 10049)", () => {
     assert.equal(respondWithTime(stranger, delegation, nowMs).ok, false);
   });
 
-  test("any bytes are refused, and never cost more than reading them", () => {
-    fc.assert(
+  test("any bytes are refused, and never cost more than reading them", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
         const wire = Buffer.concat([Buffer.from("ROUGHTIM"), Buffer.alloc(4), bytes]);
         wire.writeUInt32LE(bytes.length, 8);
@@ -120,21 +120,21 @@ describe("clocks that agree", () => {
     }
   });
 
-  test("the true time is in the agreed interval, whatever f liars say", () => {
+  test("the true time is in the agreed interval, whatever f liars say", async () => {
     const interval = fc
       .tuple(fc.integer({ min: -1000, max: 1000 }), fc.nat(1000))
       .map(([fromMs, length]) => ({ fromMs, toMs: fromMs + length }));
     const honest = fc
       .tuple(fc.nat(500), fc.nat(500))
       .map(([before, after]) => ({ fromMs: -before, toMs: after }));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 4 }),
-        fc.infiniteStream(honest),
-        fc.infiniteStream(interval),
+        fc.array(honest, { minLength: 5, maxLength: 5 }),
+        fc.array(interval, { minLength: 5, maxLength: 5 }),
         (f, good, bad) => {
-          const truths = Array.from({ length: f + 1 }, () => good.next().value);
-          const lies = Array.from({ length: f }, () => bad.next().value);
+          const truths = good.slice(0, f + 1);
+          const lies = bad.slice(0, f);
           const agreed = agreedInterval([...lies, ...truths], f);
           assert.ok(agreed !== undefined && agreed.fromMs <= 0 && agreed.toMs >= 0);
           // It is no wider than the widest honest one.

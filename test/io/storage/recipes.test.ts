@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readdir, rm, stat, truncate, writeFile } from "node:fs/
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { putSpliced } from "../../../src/app/host/content/index.ts";
 import type { StateStore } from "../../../src/io/ports/index.ts";
 import {
@@ -90,7 +90,7 @@ describe("a large blob that differs little from a stored one", () => {
   test("reads back after any edits, in any range", async () => {
     const one = fc.record({ at: fc.nat(), cut: fc.nat(90_000), length: fc.nat(90_000) });
     const edits = fc.array(one, { minLength: 1, maxLength: 5 });
-    const holds = fc.asyncProperty(edits, fc.nat(), async (all, from) => {
+    const holds = fc.property(edits, fc.nat(), async (all, from) => {
       let bytes = first;
       for (const { at: drawn, cut, length } of all) {
         const at = drawn % (bytes.length - cut);

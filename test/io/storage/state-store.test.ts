@@ -4,7 +4,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, type TestContext, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { open } from "lmdb";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { StorageError } from "../../../src/io/ports/index.ts";
@@ -148,7 +148,7 @@ describe("state store", () => {
         { weight: 1, arbitrary: fc.constantFrom("wait", "reopen") },
       );
       await fc.assert(
-        fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
+        fc.property(fc.array(step, { maxLength: 30 }), async (steps) => {
           const model = new Map<string, number>();
           store.write(
             Array.from({ length: 31 }, (_, index) => [`k/${index.toString(36)}`, undefined]),

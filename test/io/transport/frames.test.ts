@@ -12,7 +12,7 @@ function framed(frames: readonly Buffer[]): Buffer {
 function readAll(stream: Buffer, cut: () => number): Buffer[] {
   const reader = new FrameReader();
   const found: Buffer[] = [];
-  for (let at = 0; at < stream.length; ) {
+  for (let at = 0; at < stream.length;) {
     const end = Math.min(stream.length, at + cut());
     const read = reader.push(stream.subarray(at, end));
     assert.ok("frames" in read);

@@ -174,14 +174,10 @@ export const go: Ecosystem = {
   },
 };
 
-/** Two versions of Yarn compete for its name in `.bin`. */
-const binOf = (name: string): string =>
-  fileURLToPath(
-    new URL(
-      `../../../../node_modules/${name === "yarn" ? "yarn/bin/yarn.js" : `.bin/${name}`}`,
-      import.meta.url,
-    ),
-  );
+/** In `.bin`, two versions of Yarn compete for one name, and pnpm needs a shell. */
+const programs = { yarn: "yarn/bin/yarn.js", pnpm: "pnpm/bin/pnpm.mjs" };
+const binOf = (name: keyof typeof programs): string =>
+  fileURLToPath(new URL(`../../../../node_modules/${programs[name]}`, import.meta.url));
 
 /** Fetches tarballs from the URL in the packument, not from its registry. */
 export const pnpm: Ecosystem = {
@@ -191,10 +187,14 @@ export const pnpm: Ecosystem = {
   fetch: async (url, into, limit) => {
     await put(join(into, "package.json"), "{}");
     const places = ["--store-dir", join(into, "store")];
-    const calm = ["--fetch-retries", "0", "--fetch-timeout", "8000", "--ignore-scripts"];
+    const calm = ["--config.fetch-retries=0", "--config.fetch-timeout=8000", "--ignore-scripts"];
     const args = ["add", "@demo/thing", "--registry", `${url}/`, ...places, ...calm];
     const env = { ...process.env, XDG_STATE_HOME: into, XDG_CACHE_HOME: into, CI: "true" };
-    const { code } = await runTool(binOf("pnpm"), args, { ...limit, cwd: into, env });
+    const { code } = await runTool(process.execPath, [binOf("pnpm"), ...args], {
+      ...limit,
+      cwd: into,
+      env,
+    });
     return code === 0
       ? told(await readIf(join(into, "node_modules/@demo/thing/file.bin")), "npm")
       : "refused";

@@ -92,7 +92,7 @@ export class Driven {
 
   /** Lets `ms` milliseconds pass, with a tick every `everyMs`. */
   wait(ms: number, everyMs = 100): void {
-    for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + ms; this.nowMs < endMs;) {
       this.nowMs += everyMs;
       this.step({ type: "tick" });
     }

@@ -12,7 +12,6 @@ import {
 import type { HostStatus } from "../../../src/app/shared/api/index.ts";
 import { endsWithUs } from "../children.ts";
 import { main } from "../cli.ts";
-import { isQuick, thrifty } from "../scope.ts";
 import { until } from "../until.ts";
 
 export { until } from "../until.ts";
@@ -99,7 +98,6 @@ export class HostProcess {
       ...wrap,
       process.execPath,
       // `npm test` starts hosts exactly as users do.
-      ...(isQuick ? [] : thrifty),
       this.program,
       "start",
       "--home",

@@ -53,7 +53,7 @@ function readAnswer(bytes: Buffer): HttpAnswer {
 
 function unchunk(bytes: Buffer): Buffer {
   const pieces: Buffer[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const line = bytes.indexOf("\r\n", at);
     const length = Number.parseInt(bytes.subarray(at, line).toString(), 16);
     if (!(length > 0)) break;

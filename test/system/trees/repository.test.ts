@@ -1,6 +1,6 @@
 // Tier: ci
 import assert from "node:assert/strict";
-import { readFileSync, rmSync } from "node:fs";
+import { readFileSync, rmSync, truncateSync } from "node:fs";
 import { describe, test } from "node:test";
 import { PackageFolder, RepositoryFiles } from "../../../src/app/client/repository/index.ts";
 import {
@@ -136,6 +136,10 @@ describe("package repositories", () => {
     await net().must("get", "mixed", at("copy"));
     await edit("add", "mixed", await deb("later"), await file("1.tgz", npmOf("b", "1.0.0")));
     await failureOf(net().run("publish", at("copy"), "mixed"), 2, /no longer list/);
+    await edit("add", "staging", at("in/1.tgz"), await file("2.tgz", npmOf("b", "2.0.0")));
+    await net().must("get", "staging/b", at("cut"));
+    truncateSync(at("cut/-/b-2.0.0.tgz"), 50);
+    await failureOf(net().run("publish", at("cut"), "mixed/b"), 2, /not served with that hash/);
     await edit("repo", "rm", "mixed", "b");
     await edit("add", "rival", await file("1.tgz", npmOf("b", "1.0.0", { other: 1 })));
     await failureOf(net().run("cp", "rival/b/", "mixed/b/"), 9, /once existed/);

@@ -323,7 +323,7 @@ export class Appender {
   ): Promise<BatchPosition | "used"> {
     const rejecters = new Set<string>();
     const endMs = performance.now() + batchTimeoutMs;
-    for (let tried: string[] = []; ; ) {
+    for (let tried: string[] = []; ;) {
       const attempt = await this.#attempt(batch, tried);
       this.#record(attempt, writers);
       if ("position" in attempt) return attempt.position;

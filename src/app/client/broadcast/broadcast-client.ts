@@ -117,7 +117,7 @@ export async function* tailMessages(
   from: number,
   signal?: AbortSignal,
 ): AsyncGenerator<LoggedMessage> {
-  for (let next = from; ; ) {
+  for (let next = from; ;) {
     let hasResponded = false;
     try {
       for await (const frame of tailBatches(host, next, signal)) {
@@ -153,7 +153,7 @@ export async function* tailOfAny(
 ): AsyncGenerator<LoggedMessage> {
   let next = from;
   let failures = 0;
-  for (let candidates = servers; !signal.aborted; ) {
+  for (let candidates = servers; !signal.aborted;) {
     const { server } = await requestAny(candidates, checkHealth);
     try {
       for await (const message of tailWhileHealthy(server, next, signal)) {

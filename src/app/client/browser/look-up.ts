@@ -66,7 +66,7 @@ const trustIn = (network: Trust["network"]): Trust => ({
  * A page that stores the result knows the current writers. The server can withhold newer epochs but not forge any.
  */
 export async function followEpochs(network: Network, server: string): Promise<Network> {
-  for (let current = network; ; ) {
+  for (let current = network; ;) {
     const response = await fetchOrOpen(
       server,
       `epochs?group=${current.group}&from=${current.epoch}`,

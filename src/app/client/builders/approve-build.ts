@@ -38,7 +38,7 @@ export async function approveBuild(
   terms: Terms | undefined,
 ): Promise<Published> {
   const { signer } = builder;
-  for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + timeoutMs; performance.now() < endMs;) {
     await sendApproval(id, builder);
     await sleep(pollMs);
     const build = (await fetchPendingBuilds(builder)).find((other) => other.id === id);

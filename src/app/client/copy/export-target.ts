@@ -161,7 +161,7 @@ function fileSink(
     hash: () => hashFile(path),
     write: async (piece) => {
       // A full disk shortens one write, and fails only the next one.
-      for (let done = 0; done < piece.length; )
+      for (let done = 0; done < piece.length;)
         done += (await handle.write(piece, done, piece.length - done, offset + done)).bytesWritten;
       offset += piece.length;
       onBytes(offset);

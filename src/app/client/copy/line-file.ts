@@ -7,7 +7,7 @@ const newline = 10;
 
 /** Yields the bytes of an open file from `start` to before `end`, or to its end, in pieces. */
 export function* readPieces(fd: number, start: number, end: number): Generator<Buffer> {
-  for (let at = start; at < end; ) {
+  for (let at = start; at < end;) {
     const piece = Buffer.allocUnsafe(Math.min(pieceBytes, end - at));
     const length = readSync(fd, piece, 0, piece.length, at);
     if (length === 0) return;

@@ -130,7 +130,7 @@ async function fetchHeaders(
   signal: AbortSignal,
 ): Promise<readonly CommitHeaders[]> {
   const commitHeaders: CommitHeaders[] = [];
-  for (let after = first - 1; after < last; ) {
+  for (let after = first - 1; after < last;) {
     const headers = await call(server, commitsEndpoint, { after, tell: "headers" }, { signal });
     const decoded = read(headers, commitHeadersShape, "commits");
     const commits = decoded.ok ? decoded.value.filter(({ commit }) => commit !== undefined) : [];

@@ -38,7 +38,7 @@ export function hashFileSync(file: string): HashedFile {
   threadBuffer ??= Buffer.allocUnsafeSlow(chunkBytes);
   const [hash, sums, fd] = [createHash("sha256"), new ChunkSums(), openSync(file, "r")];
   try {
-    for (let size = 0; ; ) {
+    for (let size = 0; ;) {
       const piece = threadBuffer.subarray(0, readSync(fd, threadBuffer));
       if (piece.length === 0)
         return { digest: hash.digest("hex") as Digest, size, sums: sums.list() };
@@ -82,7 +82,7 @@ export async function hashFileOnTwoCores(
 async function* readPieces(file: string, buffer: Buffer): AsyncGenerator<Uint8Array> {
   const handle = await open(file);
   try {
-    for (let filled = 0; ; ) {
+    for (let filled = 0; ;) {
       const { bytesRead } = await handle.read(buffer, filled, buffer.length - filled, null);
       filled += bytesRead;
       if (bytesRead > 0 && filled < buffer.length) continue;

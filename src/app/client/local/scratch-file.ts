@@ -71,7 +71,7 @@ export class ScratchFile {
 
   #write(bytes: Uint8Array, at: number): void {
     try {
-      for (let done = 0; done < bytes.length; )
+      for (let done = 0; done < bytes.length;)
         done += writeSync(this.#fd ?? -1, bytes, done, bytes.length - done, at + done);
     } catch (cause) {
       if (!hasCode(cause, "ENOSPC")) throw cause;

@@ -109,7 +109,7 @@ export async function* readRange(
 ): AsyncGenerator<Uint8Array> {
   const file = await open(path);
   try {
-    for (let offset = start; offset < end; ) {
+    for (let offset = start; offset < end;) {
       const { bytesRead } = await file.read(
         buffer,
         0,

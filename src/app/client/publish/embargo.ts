@@ -105,7 +105,7 @@ function planPlaintext(options: EmbargoOptions, sealedTree: string): Plaintext {
       files.set(leaf.digest, { size: leaf.size, file });
   }
   const fileContents = [...files].map(([digest, { size }]) => ({ digest, size }));
-  for (let parts = 1; ; ) {
+  for (let parts = 1; ;) {
     const changes = Array.from({ length: parts }, (_, i) => deletion(partName(i)));
     const removal = signChanges(options, { tree: sealedTree, changes });
     const lists = new Map([release, removal].map(({ list }) => [changesDigest(list), list]));
@@ -151,7 +151,7 @@ async function writeParts(directory: string, stream: AsyncIterable<Uint8Array>):
   let file: Awaited<ReturnType<typeof open>> | undefined;
   try {
     for await (const piece of stream)
-      for (let offset = 0; offset < piece.length; ) {
+      for (let offset = 0; offset < piece.length;) {
         if (remaining === 0) {
           await file?.close();
           file = await open(join(directory, partName(part++)), "wx", 0o600);

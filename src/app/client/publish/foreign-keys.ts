@@ -38,7 +38,7 @@ const keyringTags: readonly number[] = [2, 5, 6, 7, 12, 13, 14, 17];
 
 /** Whether a file begins with OpenPGP packets (RFC 9580) that include a secret key, and one more after it. */
 function hasSecretKeyPacket(bytes: Buffer): boolean {
-  for (let packet = packetAt(bytes, 0); packet !== undefined; ) {
+  for (let packet = packetAt(bytes, 0); packet !== undefined;) {
     const { tag, start, length } = packet;
     const isKey =
       [4, 5, 6].includes(bytes[start] ?? 0) && keyAlgorithms.includes(bytes[start + 5] ?? 0);

@@ -60,7 +60,7 @@ async function* readLarge(
 export function readStart(path: string, buffer: Uint8Array): number {
   const file = openSync(path, "r");
   try {
-    for (let length = 0; ; ) {
+    for (let length = 0; ;) {
       const read = readSync(file, buffer, length, buffer.length - length, length);
       length += read;
       if (read === 0 || length === buffer.length) return length;

@@ -282,7 +282,7 @@ export class RegisterClient {
     if (!isRegisterPrefix(prefix)) return;
     /** Servers that returned forged records. Their responses no longer count, or the listing might never end. */
     const faultyServers = new Set<string>();
-    for (let after = "", listed = 0; listed < namesMax; ) {
+    for (let after = "", listed = 0; listed < namesMax;) {
       const { network, responses } = await this.#browse({ prefix, after }, faultyServers);
       const { until, names } = mergePages(responses);
       for (const [, records] of names) {

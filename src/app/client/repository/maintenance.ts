@@ -13,11 +13,10 @@ import { hasVersion, type PackageSelection, selectListings } from "./package-sel
 
 /** Groups the versions among which a client chooses. Each group has the newest first. */
 function versionGroups(listings: readonly Listing[]): readonly (readonly Listing[])[] {
-  const groups = new Map<string, Listing[]>();
-  for (const one of listings) {
-    const key = `${one.index} ${one.facts.name} ${one.facts.architecture}`;
-    if (groups.get(key)?.push(one) === undefined) groups.set(key, [one]);
-  }
+  const groups = Map.groupBy(
+    listings,
+    ({ index, facts }) => `${index} ${facts.name} ${facts.architecture}`,
+  );
   return [...groups.values()].map((group) =>
     group.sort((a, b) => a.format.compareVersions(b.facts.version, a.facts.version)),
   );

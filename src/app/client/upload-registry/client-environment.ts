@@ -7,7 +7,7 @@ import { parseLeniently } from "../../shared/repository-layout/index.ts";
 
 /** The job's key, and settings that would send an upload elsewhere. */
 const withheld =
-  /^(SMALTI_KEY$|npm_config_(userconfig$|registry$|\w*proxy$|_auth|@.*:registry$)|YARN_NPM_AUTH_|TWINE_REPOSITORY|UV_PUBLISH_)/i;
+  /^(SMALTI_KEY$|p?npm_config_(userconfig$|registry$|\w*proxy$|_auth|@.*:registry$)|YARN_NPM_AUTH_|TWINE_REPOSITORY|UV_PUBLISH_)/i;
 
 const textOf = (path: string): Promise<string> => readFile(path, "utf8").catch(() => "");
 
@@ -65,7 +65,9 @@ export async function clientEnvironment(
   await refuseFixedRegistry();
   const npmrc = join(directory, "npmrc");
   await writeFile(npmrc, `registry=${url}\n${url.replace("http:", "")}:_authToken=${token}\n`);
-  const scopes = (await configuredScopes()).map((scope) => [`npm_config_${scope}:registry`, url]);
+  const configured = await configuredScopes();
+  const scopes = configured.map((scope) => [`npm_config_${scope}:registry`, url]);
+  const logins = ["@", ...configured].map((scope) => [scope, { authToken: token }]);
   const preload = join(directory, "preload.cjs");
   await writeFile(preload, preloadScript(Object.fromEntries(scopes)));
   await writeWrappers(join(directory, "bin"), url);
@@ -80,6 +82,10 @@ export async function clientEnvironment(
     npm_config_https_proxy: url,
     npm_config_noproxy: "none.invalid",
     npm_config_fetch_retries: "0",
+    pnpm_config_http_proxy: url,
+    pnpm_config_https_proxy: url,
+    pnpm_config_no_proxy: "none.invalid",
+    pnpm_config_fetch_retries: "0",
     YARN_HTTP_PROXY: url,
     YARN_HTTPS_PROXY: url,
     PATH: `${join(directory, "bin")}:${process.env["PATH"]}`,
@@ -89,6 +95,8 @@ export async function clientEnvironment(
     no_proxy: noProxy,
     npm_config_userconfig: npmrc,
     npm_config_registry: url,
+    pnpm_config_registry: url,
+    pnpm_config__auth: JSON.stringify({ [url]: Object.fromEntries(logins) }),
     YARN_REGISTRY: url,
     YARN_NPM_REGISTRY_SERVER: url,
     YARN_NPM_PUBLISH_REGISTRY: url,

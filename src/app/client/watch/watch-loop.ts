@@ -91,7 +91,7 @@ export async function untilQuiet(
   quietMs: number,
   deadlineMs: number,
 ): Promise<void> {
-  for (let endMs = performance.now() + quietMs; performance.now() < Math.min(endMs, deadlineMs); ) {
+  for (let endMs = performance.now() + quietMs; performance.now() < Math.min(endMs, deadlineMs);) {
     await sleep(pollMs);
     if (await watcher.poll()) endMs = performance.now() + quietMs;
   }

@@ -224,7 +224,7 @@ export class TreeLedger {
   }
 
   *#batches<T>(first: string, end: string): Generator<readonly T[]> {
-    for (let start = first; ; ) {
+    for (let start = first; ;) {
       const range = this.#database.getRange({ start, end, limit: batchPaths });
       const entries = [...range].filter(({ key }) => key !== start);
       const last = entries.at(-1);

@@ -308,7 +308,7 @@ export class ContentFetcher {
   ): Promise<number> {
     const missing = (): readonly (readonly [Digest, number])[] =>
       [...wanted].filter(([digest]) => !this.#blobs.has(digest));
-    for (let isDone = false; !isDone; )
+    for (let isDone = false; !isDone;)
       isDone =
         (await this.#fetcher
           .fetch(missing(), { isNeeded: bestEffort, failsFast: !isFinal })

@@ -96,7 +96,7 @@ async function hashFile(path: string): Promise<{ readonly digest: Digest; readon
   try {
     const hash = createHash("sha256");
     const buffer = Buffer.allocUnsafe(Math.min(readBytes, (await handle.stat()).size + 1));
-    for (let size = 0; ; ) {
+    for (let size = 0; ;) {
       const { bytesRead } = await handle.read(buffer, 0, buffer.length, size);
       if (bytesRead === 0) return { digest: hash.digest("hex") as Digest, size };
       hash.update(buffer.subarray(0, bytesRead));

@@ -192,7 +192,7 @@ export class InventoryScan {
     const requested = new Set<InventoryOffer>();
     const isMissing = (offer: InventoryOffer): boolean => !offer.isStored && !requested.has(offer);
     let hasWaited = false;
-    for (let missing = offers; !this.#context.signal.aborted; ) {
+    for (let missing = offers; !this.#context.signal.aborted;) {
       missing = missing.filter(isMissing);
       if (missing.length === 0) break;
       const unclaimed = missing.filter(({ inFlight }) => inFlight === undefined);

@@ -176,7 +176,7 @@ export class LiveSet {
     this.#options.signal.throwIfAborted();
     for (const { id, wire } of this.#unfinished())
       if (this.#pending.get(id) !== "read") await this.#markUpdate(id, wire);
-    for (let next = archive.height(this.#walkedHeight + 1); next !== undefined; ) {
+    for (let next = archive.height(this.#walkedHeight + 1); next !== undefined;) {
       await this.#markTrees(next, missing);
       this.#walkedHeight = next.height;
       next = archive.height(this.#walkedHeight + 1);

@@ -202,7 +202,7 @@ export class Renewals {
 
   async #signTree(job: Job, attempt: Attempt): Promise<void> {
     const { tree } = job;
-    for (let [pass, lastSignedGroup] = [0, ""]; pass < passesMax && !attempt.isObsolete(); ) {
+    for (let [pass, lastSignedGroup] = [0, ""]; pass < passesMax && !attempt.isObsolete();) {
       const { groups, lastGroup } = await this.#findUnsigned(job, attempt);
       const names = [...groups.keys()].sort();
       const [first] = names;

@@ -12,7 +12,7 @@ export async function removeKeys(
   { start, end }: { readonly start: string; readonly end: string },
   shouldRemove: (key: string) => boolean = () => true,
 ): Promise<void> {
-  for (let from = start; ; ) {
+  for (let from = start; ;) {
     const page = [...state.range({ start: from, end, limit: pageSize })].map(([key]) => key);
     const last = page.at(-1);
     if (last === undefined) return;

@@ -70,7 +70,7 @@ class StderrSink {
 
   #flushAtExit(): void {
     let bytes = this.#takePending();
-    for (let stalledMs = 0; bytes.length > 0 && stalledMs < exitStallMsMax; )
+    for (let stalledMs = 0; bytes.length > 0 && stalledMs < exitStallMsMax;)
       try {
         bytes = bytes.subarray(writeSync(stderrFd, bytes));
         stalledMs = 0;

@@ -79,8 +79,7 @@ export const tailRoute: Route<{ readonly from: number }> = {
 
 /** One request or a batch of them, or a request that waits up to `waitS` seconds for a record other than `known`. */
 export type RegistersQuery =
-  | { readonly isBatch: boolean }
-  | { readonly waitS: number; readonly known: string };
+  { readonly isBatch: boolean } | { readonly waitS: number; readonly known: string };
 
 function registersQuery(params: RegistersQuery): string {
   if ("waitS" in params) return query({ wait: params.waitS, known: params.known });

@@ -8,7 +8,7 @@ const sliceMsMax = 20;
 
 /** Runs long work in time slices, so that the event loop does other work in between. */
 export async function runInSlices<T>(steps: Steps<T>): Promise<T> {
-  for (let [budget, endMs] = [workPerSlice, performance.now() + sliceMsMax]; ; ) {
+  for (let [budget, endMs] = [workPerSlice, performance.now() + sliceMsMax]; ;) {
     const step = steps.next();
     if (step.done === true) return step.value;
     budget -= step.value;

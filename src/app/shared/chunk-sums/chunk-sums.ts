@@ -9,7 +9,7 @@ export class ChunkSums {
   #filled = 0;
 
   update(bytes: Uint8Array): void {
-    for (let offset = 0; offset < bytes.length; ) {
+    for (let offset = 0; offset < bytes.length;) {
       const next = Math.min(bytes.length, offset + limits.blobChunkBytes - this.#filled);
       this.#hash.update(bytes.subarray(offset, next));
       this.#filled += next - offset;

@@ -62,7 +62,7 @@ export async function cutContent(
     filled = buffer.copy(buffer, 0, start, filled);
   };
   for await (const piece of pieces)
-    for (let taken = 0; taken < piece.length; ) {
+    for (let taken = 0; taken < piece.length;) {
       const next = piece.subarray(taken, taken + buffer.length - filled);
       buffer.set(next, filled);
       [filled, taken] = [filled + next.length, taken + next.length];

@@ -89,7 +89,7 @@ export class DecryptingReader {
 
   /** Decrypts the next `bytes` bytes in pieces. The caller must consume all of them before the next call. */
   async *readStream(bytes: number): AsyncGenerator<Uint8Array> {
-    for (let remaining = bytes; remaining > 0; ) {
+    for (let remaining = bytes; remaining > 0;) {
       if (this.#plaintext.length === 0) await this.#decrypt();
       const piece = this.#plaintext.subarray(0, remaining);
       this.#plaintext = this.#plaintext.subarray(piece.length);

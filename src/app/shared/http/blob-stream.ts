@@ -66,7 +66,7 @@ export class BlobStreamReader {
   /** Returns a copy of the next `length` bytes. */
   async read(length: number): Promise<Buffer> {
     const bytes = Buffer.allocUnsafe(length);
-    for (let filled = 0; filled < length; ) {
+    for (let filled = 0; filled < length;) {
       if (this.#position === this.#piece.length) await this.#fillOrThrow();
       const piece = this.#advance(length - filled);
       bytes.set(piece, filled);
@@ -77,7 +77,7 @@ export class BlobStreamReader {
 
   /** Yields the next `length` bytes as borrowed buffers: each is valid only until the next one is requested. */
   async *pieces(length: number): AsyncGenerator<Uint8Array> {
-    for (let remaining = length; remaining > 0; ) {
+    for (let remaining = length; remaining > 0;) {
       if (this.#position === this.#piece.length) await this.#fillOrThrow();
       const piece = this.#advance(remaining);
       remaining -= piece.length;

@@ -1,10 +1,8 @@
 import type { IncomingMessage } from "node:http";
 import { finished } from "node:stream";
-import { MessageChannel, type MessagePort } from "node:worker_threads";
 
 /** Smaller pieces may belong to Node's buffer pool, and are not worth freeing. */
 const freeBytesMin = 32 * 1024;
-let closedPort: MessagePort | undefined;
 
 /**
  * Frees the memory of a piece of an HTTP body immediately. The piece is empty afterwards. Node allocates a buffer for
@@ -12,12 +10,7 @@ let closedPort: MessagePort | undefined;
  */
 export function freeBuffer({ buffer, byteLength }: Uint8Array): void {
   if (byteLength < freeBytesMin || byteLength !== buffer.byteLength) return;
-  if (closedPort === undefined) {
-    closedPort = new MessageChannel().port1;
-    closedPort.close();
-  }
-  // A buffer that is transferred to a closed port is freed. Node 20 has no `ArrayBuffer.transfer`.
-  if (buffer instanceof ArrayBuffer) closedPort.postMessage(undefined, [buffer]);
+  if (buffer instanceof ArrayBuffer && !buffer.detached) buffer.transfer(0);
 }
 
 /** Yields the pieces of a body as borrowed buffers: each is valid only until the next one is requested. */

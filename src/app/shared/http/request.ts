@@ -210,10 +210,7 @@ function withMinimumRate(
   return minimumRate === undefined ? body : enforceMinimumRate(body, minimumRate, onProgress);
 }
 
-/**
- * Returns an abort controller that also aborts when `signal` does. `AbortSignal.any` with a timeout signal is no
- * alternative: nothing references that signal, and after a garbage collection it never fires (Node 20).
- */
+/** Returns an abort controller that also aborts when `signal` does. */
 export function linkedAbort(signal: AbortSignal | undefined): {
   readonly signal: AbortSignal;
   abort(reason?: unknown): void;

@@ -53,7 +53,7 @@ async function writeAll(
     size = nextWriteSize(size, performance.now() - startedMs);
   };
   for await (const piece of pieces) {
-    for (let rest = piece; rest.length > 0 && !outgoing.destroyed; ) {
+    for (let rest = piece; rest.length > 0 && !outgoing.destroyed;) {
       const slice = rest.subarray(0, size);
       await write(slice);
       rest = rest.subarray(slice.length);

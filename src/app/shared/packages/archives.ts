@@ -2,9 +2,9 @@
 
 import { createReadStream } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
-import { Readable } from "node:stream";
+import { Readable, type Transform } from "node:stream";
 import { buffer } from "node:stream/consumers";
-import { crc32, createGunzip } from "node:zlib";
+import { crc32, createGunzip, createZstdDecompress } from "node:zlib";
 import { demand, metadataBytesMax, type PackageFile } from "./package-format.ts";
 import { ReadBudget } from "./read-budget.ts";
 
@@ -66,8 +66,10 @@ async function readTar(
   return { names, content: parts && Buffer.concat(parts) };
 }
 
-async function* gunzip(packed: Readable): AsyncGenerator<Uint8Array> {
-  const stream = createGunzip({ chunkSize: 256 * 1024 });
+const gunzip = (packed: Readable): AsyncGenerator<Uint8Array> =>
+  decompress(packed, createGunzip({ chunkSize: 256 * 1024 }));
+
+async function* decompress(packed: Readable, stream: Transform): AsyncGenerator<Uint8Array> {
   try {
     yield* packed.on("error", (error) => stream.destroy(error)).pipe(stream);
   } finally {
@@ -89,11 +91,7 @@ async function* unpack(extension: string, packed: Buffer): AsyncGenerator<Uint8A
     return yield* new XzReadableStream(input) as unknown as AsyncIterable<Uint8Array>;
   }
   demand(extension === ".zst", "its control archive has an unknown compression");
-  const decoder = new (await import("zstddec")).ZSTDDecoder();
-  await decoder.init();
-  const bytes = decoder.decode(packed, controlBytesMax);
-  demand(bytes.length > 0, "its control archive is damaged, or too large");
-  yield bytes;
+  yield* decompress(Readable.from([packed]), createZstdDecompress());
 }
 
 /** Reads the `control` file from a member of a Debian package. */

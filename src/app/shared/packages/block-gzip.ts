@@ -62,7 +62,7 @@ export class BlockGzip {
 
   constructor(path: string, old: Buffer = Buffer.alloc(0)) {
     this.#path = path;
-    for (let rest = old; rest.length > 0; ) {
+    for (let rest = old; rest.length > 0;) {
       const isOwn = rest.length >= memberBytesMin && header.equals(rest.subarray(0, header.length));
       const length = isOwn ? rest.readUInt32LE(header.length) : 0;
       if (length < memberBytesMin) throw foreignIndexError(path);

@@ -27,7 +27,7 @@ type Member = Parameters<typeof readControlArchive>[1];
 async function listMembers(file: FileHandle, fileSize: number): Promise<readonly Member[]> {
   demand((await readRange(file, 0, 8)).toString() === "!<arch>\n", "it is no ar archive");
   const members: Member[] = [];
-  for (let offset = 8; offset < fileSize; ) {
+  for (let offset = 8; offset < fileSize;) {
     const head = (await readRange(file, offset, arHeaderBytes)).toString("latin1");
     demand(
       /^\d+ *`\n$/.test(head.slice(48)) && members.length < arMembersMax,

@@ -67,7 +67,7 @@ export class RpmHeader {
     const { type = 8, offset = 0, count = 0 } = this.#tags.get(tag) ?? {};
     demand(textTypes.includes(type) && count <= headerMax.values, `its tag ${tag} is invalid`);
     const texts: string[] = [];
-    for (let at = offset; texts.length < count; ) {
+    for (let at = offset; texts.length < count;) {
       const end = this.#data.indexOf(0, at);
       this.#textBytes += end - at + 8;
       demand(

@@ -26,7 +26,7 @@ export {
   tarballsIn,
   withoutFiles,
 } from "./served-indices.ts";
-export type { ClientUsage, UsagePlace } from "./usage.ts";
+export type { ClientUsage } from "./usage.ts";
 export { describeUsage, isAptName } from "./usage.ts";
 export {
   compareDebianVersions,

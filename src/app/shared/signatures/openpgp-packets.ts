@@ -83,7 +83,7 @@ export function readSignaturePacket(body: Uint8Array): SignaturePacket | undefin
   const readArea = (): Uint8Array => fields.take(readBigEndian(fields.take(2)));
   const [hashed] = [readArea(), readArea()];
   const subpackets = new Map<number, Uint8Array>();
-  for (const area = new FieldReader(hashed); !area.isAtEnd; ) {
+  for (const area = new FieldReader(hashed); !area.isAtEnd;) {
     const field = area.take(readLength(area));
     subpackets.set((field[0] ?? 0) & 0x7f, field.subarray(1));
   }

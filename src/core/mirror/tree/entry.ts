@@ -34,8 +34,7 @@ export type Leaf =
  * entries.
  */
 export type Entry =
-  | Leaf
-  | { readonly kind: "directory"; readonly root: Digest; readonly count: number };
+  Leaf | { readonly kind: "directory"; readonly root: Digest; readonly count: number };
 
 /** An entry with its name in the directory. */
 export interface NamedEntry {

@@ -63,7 +63,7 @@ export function fetchBulk(
 ): AsyncGenerator<VerifiedItem> {
   return readAhead(readAheadBytes, async (queue) => {
     const all = [...new Set(digests)];
-    for (let [first, count] = [0, bulkCount]; first < all.length; ) {
+    for (let [first, count] = [0, bulkCount]; first < all.length;) {
       const missing = new Set(all.slice(first, first + count));
       const startedMs = performance.now();
       while (missing.size > 0) await requestOnce(pool, { kind, missing, queue, related });

@@ -85,7 +85,7 @@ async function* receiveChunks(
     for await (const piece of response.pieces) {
       if (offset + length + piece.length > end)
         throw fault("TOO_LONG", `the response is longer than ${end - start} bytes`);
-      for (let rest = piece; rest.length > 0; ) {
+      for (let rest = piece; rest.length > 0;) {
         const size = Math.min(limits.blobChunkBytes, end - offset);
         const part = rest.subarray(0, size - length);
         rest = rest.subarray(part.length);

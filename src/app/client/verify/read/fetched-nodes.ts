@@ -176,7 +176,7 @@ export class FetchedNodes {
   /** Fetches the directories below `root` level by level, at most `nodesMax` nodes. */
   async prefetch(root: Digest, nodesMax: number): Promise<void> {
     let level = new Set([root]);
-    for (let remaining = nodesMax; level.size > 0 && remaining > 0; ) {
+    for (let remaining = nodesMax; level.size > 0 && remaining > 0;) {
       remaining -= await this.#fetchMissing(level, remaining);
       level = new Set([...level].flatMap((digest) => childrenOf(this.#node(digest), true)));
     }

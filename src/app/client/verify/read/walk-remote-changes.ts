@@ -101,7 +101,7 @@ function changeOf(visit: Visit): DirectoryChange {
 /** Removes the next directories from the stack: as many as can hold `entriesMax` entries after one more request. */
 function takeWindow(stack: Visit[], entriesMax: number): Visit[] {
   const window: Visit[] = [];
-  for (let entries = 0; entries < entriesMax; ) {
+  for (let entries = 0; entries < entriesMax;) {
     const visit = stack.pop();
     if (visit === undefined) break;
     window.push(visit);

@@ -57,7 +57,7 @@ async function* verifiedHops(
 ): AsyncGenerator<VerifiedHop> {
   let { network } = trust;
   try {
-    for (let before: Network | undefined; network !== before; ) {
+    for (let before: Network | undefined; network !== before;) {
       before = network;
       for await (const wire of offeredHops(server, network, options)) {
         const to = verifyHop({ ...trust, network }, wire);

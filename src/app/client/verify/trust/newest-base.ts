@@ -27,7 +27,7 @@ export interface ProvenBase extends VerifiedBase {
  * a refounding loses what only the slowest one has.
  */
 export async function advanceByAll(trust: EpochTrust, servers: readonly string[]): Promise<void> {
-  for (let epoch = -1; epoch < trust.network.epoch; ) {
+  for (let epoch = -1; epoch < trust.network.epoch;) {
     epoch = trust.network.epoch;
     const all = new Set([...servers, ...trust.network.writers.map(({ http }) => http)]);
     await Promise.allSettled(

@@ -27,7 +27,7 @@ export async function fetchSkips(servers: readonly string[], query: SkipQuery): 
 }
 
 async function fetchAllPages(server: string, query: SkipQuery): Promise<boolean> {
-  for (let { from } = query; ; ) {
+  for (let { from } = query; ;) {
     const page = await fetchPage(server, { ...query, from }).catch((error: unknown) =>
       // Releases without this route stop at a batch that throws, so they know of no skips.
       error instanceof ServerError && error.status === 404 ? [] : undefined,

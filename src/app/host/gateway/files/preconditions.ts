@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from "node:http";
-import fresh from "fresh";
+import { fresh } from "fresh";
 import { memoise } from "../memoise.ts";
 
 /** Whether a list of entity tags is `*` or contains this one by strong comparison (RFC 9110 §8.8.3.2). */
@@ -43,13 +43,11 @@ export function isFresh(
   headers: IncomingHttpHeaders,
   current: { readonly etag: string; readonly lastModified?: string },
 ): boolean {
-  const sinceMs = parseHttpDate(headers["if-modified-since"]);
-  const conditions = {
-    "if-modified-since": sinceMs === undefined ? undefined : httpDate(sinceMs),
-    "if-none-match": headers["if-none-match"],
-    "cache-control": headers["cache-control"],
-  };
-  return fresh(conditions, { etag: current.etag, "last-modified": current.lastModified });
+  // A reload asks for the whole file.
+  if (/(^|,)\s*no-cache\s*(,|$)/.test(headers["cache-control"] ?? "")) return false;
+  const getHeader = (name: string): string | undefined =>
+    name === "etag" ? current.etag : current.lastModified;
+  return fresh(headers, { getHeader });
 }
 
 const dateOfSecond = memoise(1024, (second: number) => new Date(1000 * second).toUTCString());

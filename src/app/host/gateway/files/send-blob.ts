@@ -1,5 +1,5 @@
 import type { FastifyReply } from "fastify";
-import rangeParser from "range-parser";
+import { parse as parseRanges } from "range-parser";
 import { type Digest, limits, messageOf } from "../../../../core/base/index.ts";
 import type { SizedBlob } from "../../../../io/ports/index.ts";
 import { isPaced } from "../limits/content-rate.ts";
@@ -9,6 +9,9 @@ import { isProxySending, redirectHeaders, redirectStatus } from "./proxy-redirec
 import { sendFromUpstream, sendThroughBuffer } from "./stream-response.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 import { readerFor } from "./tree-host.ts";
+
+/** The bit in the parser's code for a range that lies outside the file. */
+const unsatisfiable = 2;
 
 /** Returns the requested byte range, `undefined` for the whole file, or `"unsatisfiable"` for a range past its end. */
 export function parseRange(
@@ -29,15 +32,12 @@ export function parseRange(
   if (size === 0 && /^\s*bytes\s*=\s*(0+-|-)/i.test(range)) return undefined;
   // An unknown range unit is ignored, whatever the size (RFC 9110 §14.2).
   if (!/^\s*bytes\s*=/i.test(range)) return undefined;
-  const suffix = /^bytes=-(\d{1,15})$/.exec(range);
-  // A suffix longer than the file means the whole file (RFC 9110 §14.1.2). The parser calls it unsatisfiable.
-  if (suffix !== null && size > 0 && Number(suffix[1]) >= size) return { start: 0, end: size };
-  const ranges = rangeParser(size, range);
-  if (ranges === -1) return "unsatisfiable";
+  const { code, type, ranges } = parseRanges(size, range);
+  if (code === unsatisfiable && ranges.length === 0) return "unsatisfiable";
   // Several ranges, or an invalid one: RFC 9110 §14.2 allows a response with the whole file.
-  if (ranges === -2 || ranges.type !== "bytes" || ranges.length !== 1) return undefined;
-  const [only] = ranges;
-  return only === undefined ? undefined : { start: only.start, end: only.end + 1 };
+  const [only] =
+    (code & ~unsatisfiable) === 0 && type === "bytes" && ranges.length === 1 ? ranges : [];
+  return only && { start: only.start, end: only.end + 1 };
 }
 
 /** Sends a blob or a range of it. The store verifies each piece when it reads it. */

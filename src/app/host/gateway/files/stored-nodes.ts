@@ -84,7 +84,7 @@ function childIn(node: Buffer, slot: number): Digest | undefined {
 /** Returns an entry of a bucket, which is `[0, [[name, value], …]]`. */
 function entryIn(node: Buffer, root: Digest, name: string): Entry | undefined {
   const length = Buffer.byteLength(name);
-  for (let offset = headEnd(node, 2); offset < node.length; ) {
+  for (let offset = headEnd(node, 2); offset < node.length;) {
     const start = headEnd(node, offset + 1);
     const end = itemEnd(node, offset);
     if (

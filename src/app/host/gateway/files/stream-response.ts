@@ -52,7 +52,7 @@ async function streamResponse(
     });
   try {
     const write = start(writeNow);
-    for (let piece = first; piece.done !== true; ) {
+    for (let piece = first; piece.done !== true;) {
       const sent = write(piece.value);
       if (flow.isAhead) [, piece] = await Promise.all([sent, next()]);
       else piece = await sent.then(next);

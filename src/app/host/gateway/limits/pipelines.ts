@@ -18,7 +18,7 @@ function track(socket: Socket): Set<ServerResponse> {
 
 /**
  * Frees the waiting requests of a closed connection, whose handler may be queued for much longer. They are reachable
- * from it through Node's callbacks, at least in Node 20.
+ * from it through Node's callbacks.
  */
 function dropPipeline(socket: Socket, responses: readonly ServerResponse[]): void {
   pending.get(socket)?.clear();

@@ -43,7 +43,7 @@ function addLine(stanza: Map<string, string>, line: string, last: string): strin
 
 /** Yields lines one at a time, because an index has millions. Skips a byte order mark. */
 function* splitLines(text: string): Generator<string> {
-  for (let start = text.startsWith("\uFEFF") ? 1 : 0; start < text.length; ) {
+  for (let start = text.startsWith("\uFEFF") ? 1 : 0; start < text.length;) {
     const newline = text.indexOf("\n", start);
     const end = newline === -1 ? text.length : newline;
     yield text.slice(start, text[end - 1] === "\r" && end > start ? end - 1 : end);

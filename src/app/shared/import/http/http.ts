@@ -134,7 +134,7 @@ export class HttpSource implements Source {
     try {
       const staging = await Staging.open(work, published);
       let files = await this.#listRecursively(web, [""], progress);
-      for (let count = 0; files.size > 0; ) {
+      for (let count = 0; files.size > 0;) {
         count += files.size;
         if (count > limits.changesMax) throw this.#tooManyPathsError();
         // Some servers list directories like files.

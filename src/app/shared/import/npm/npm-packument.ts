@@ -100,7 +100,7 @@ export function isSubsetOfPackument(text: string, upstream: Packument): boolean 
 function isSubset<T>(
   subset: Readonly<Record<string, T>>,
   whole: Readonly<Record<string, T>>,
-  isSame: (claimed: T, actual: T, key: string) => boolean = isDeepStrictEqual,
+  isSame: (claimed: T, actual: T, key: string) => boolean = (a, b) => isDeepStrictEqual(a, b),
 ): boolean {
   return Object.entries(subset).every(([key, value]) => {
     const actual = Object.hasOwn(whole, key) ? whole[key] : undefined;
