@@ -172,9 +172,12 @@ function sourcesOf({ outputs }) {
 /** Lists the bundled packages with their licences, as the licences require. */
 function licences() {
   return [...packages].sort().map((path) => {
-    const { name, version, license } = read(path, "package.json");
+    const { name, version, license, author = name } = read(path, "package.json");
     const file = readdirSync(join(root, path)).find((entry) => /^licen[cs]e/i.test(entry));
-    const text = file === undefined ? "" : readFileSync(join(root, path, file), "utf8").trim();
+    const text =
+      file === undefined
+        ? `By ${author.name ?? author}. The package has no licence file.`
+        : readFileSync(join(root, path, file), "utf8").trim();
     return `${name} ${version} (${license})\n\n${text}\n`;
   });
 }

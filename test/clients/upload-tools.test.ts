@@ -130,6 +130,8 @@ describe("add --run", () => {
       const { code, stderr } = await shell(`smalti add elsewhere --run 'cd m; ${publish}'`);
       assert.deepEqual([code, requests], [1, 0], `${tool}: ${stderr}`);
     }
+    const both = `${project("1.0.0")}\nsmalti add elsewhere --run '(cd ../m; npm publish); npm publish'`;
+    await failureOf(shell(both), 1, /blocked a request.*nothing was added/);
   });
 
   test("a job needs only a link and its key, and so does the library", async () => {

@@ -1,8 +1,9 @@
 // Tier: quick
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { createServer, type RequestListener, type Server } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -75,4 +76,21 @@ describe("which addresses an import may reach", () => {
     for (const address of outs.split(" ")) assert.ok(!isPrivateAddress(address), address);
     assert.ok(!isPrivateAddress("localhost"), "names are checked after their resolution");
   });
+});
+
+test("an import offers no HTTP/2, in which a cancelled response would pass for a whole one", async (t) => {
+  const hello = Promise.withResolvers<Buffer>();
+  const server = createTcpServer((socket) =>
+    socket.once("data", (bytes: Buffer) => {
+      hello.resolve(bytes);
+      socket.end("no TLS");
+    }),
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const work = await mkdtemp(join(tmpdir(), "smalti-alpn-"));
+  t.after(() => rm(work, { recursive: true }).then(() => server.close()));
+  const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+  await assert.rejects((await openSource({ kind: "http", url })).fetch(work, {}));
+  const offered = await hello.promise;
+  assert.deepEqual([offered.includes("\x08http/1.1"), offered.includes("\x02h2")], [true, false]);
 });

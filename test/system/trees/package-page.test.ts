@@ -81,6 +81,8 @@ describe("what a host adds to a repository", () => {
     for (const [i, file] of many.entries()) await put(file, npmOf(`@many/p${i}`, "1.0.0"));
     await net().must("add", "repo", ...many);
     assert.equal(await target("repo/OR/@many%2fnew"), "/repo/@many%2fnew");
+    const chain = `repo/.or/https/other.example/${`${"x".repeat(90)}/.get/`.repeat(9)}`;
+    assert.equal(await target(`${chain}own`), "/repo/own");
     assert.equal(await target("repo/OR/public", "Mozilla/5.0"), null);
     await net().must("expedite", "repo");
     for (const path of ["@-7d/repo/OR/public", "repo/pool/OR/public"])

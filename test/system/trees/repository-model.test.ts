@@ -228,6 +228,7 @@ describe("any sequence of edits", () => {
       () => update.removePackages("back", { ...options, packages: [pick(["deb", "npm"])] }),
       () => remove(`back/dists/${pick(suites)}`),
       () => remove("back").then(() => add("npm")),
+      () => remove("back"),
     ];
     await add("deb");
     const past = [await stateOf("back")];
@@ -236,7 +237,16 @@ describe("any sequence of edits", () => {
         await pick(steps)().catch((error) => assert.equal(codeOf(error), "NOT_FOUND", error));
         past.push(await stateOf("back"));
       }
-      const [old, before] = [pick(past), await stateOf("back")];
+      const [old, before] = [
+        pick(past.filter(({ listed }) => listed.length > 0)),
+        await stateOf("back"),
+      ];
+      const part = `back/${pick(["dists/stable", "npm/index.json", "pool"])}`;
+      await send(update.rollbackUpdate(part, `${old.height}`, { maxDelete: 1 })).catch((error) =>
+        assert.equal(codeOf(error), "NOT_FOUND", error),
+      );
+      // Whatever is listed must be served.
+      await stateOf("back");
       await send(update.rollbackUpdate("back", `${old.height}`, { maxDelete: 1 }));
       const now = await stateOf("back");
       assert.deepEqual(now.listed, old.listed, `round ${i}`);

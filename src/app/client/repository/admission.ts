@@ -231,6 +231,9 @@ export class Admission {
 
   /** Enters the npm and Python packages, which become public at `timeMs`. */
   async finish(timeMs: number): Promise<void> {
+    // A new name has no index yet that a removal would change.
+    for (const format of new Set(this.#merged.keys().map(formatOfIndex)))
+      await this.#edit.relyOnMarker(format);
     for (const [index, added] of this.#merged) {
       const format = formatOfIndex(index);
       const listed = new Map(await format.read(index, this.#edit));

@@ -23,11 +23,18 @@ export class ChangeSet {
   guardsUnchanged = false;
   /** Bound: the paths of one command. */
   readonly #differences = new Map<string, Difference & { readonly file: string | undefined }>();
+  /** Bound: the same. */
+  readonly #relied = new Set<string>();
   #directory: string | undefined;
   #fileCount = 0;
 
   set(difference: Difference, file: string | undefined): void {
     this.#differences.set(difference.path, { ...difference, file });
+  }
+
+  /** Makes the update conflict if another one changes a path first, although it sets what is there. */
+  relyOn(path: string): void {
+    this.#relied.add(path);
   }
 
   get isEffective(): boolean {
@@ -77,7 +84,8 @@ export class ChangeSet {
         if (this.#differences.get(above)?.after !== undefined) throw inTheWay(above);
     const guards = [...this.#differences.values()].flatMap(
       ({ path, before, after }): readonly Change[] =>
-        differs({ path, before, after }) || (before !== undefined && !this.guardsUnchanged)
+        differs({ path, before, after }) ||
+        (before !== undefined && !this.guardsUnchanged && !this.#relied.has(path))
           ? []
           : [changeOf({ path, before, after: before })],
     );

@@ -29,7 +29,7 @@ export function compareEdit(
 }
 
 /** An index that has a signature needs no request for the rules. */
-async function noteIfUnsigned(edit: RepositoryEdit, remote: Remote): Promise<void> {
+export async function noteIfUnsigned(edit: RepositoryEdit, remote: Remote): Promise<void> {
   const paths: string[] = [];
   for (const path of edit.signedTexts.keys())
     if (!(await edit.entry(mainSignaturePath(path)))) paths.push(path);

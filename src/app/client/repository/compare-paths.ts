@@ -1,6 +1,7 @@
 // Lets `rm` and `rollback` keep the indices of the repositories that they touch right.
 
 import { CodedError, defined } from "../../../core/base/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { formatOfPath, isAddedName, type PackageFormat } from "../../shared/packages/index.ts";
 import {
   isBookkeeping,
@@ -13,11 +14,12 @@ import type { FilterRule } from "../local/index.ts";
 import { excludedBy, Spool } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { ChangeSet } from "./change-set.ts";
+import { noteIfUnsigned } from "./compare-edit.ts";
 import { type ManagedPath, ManagedPaths } from "./managed-paths.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import { findRepository, RepositoryFiles } from "./repository-files.ts";
 import { Rollback } from "./rollback.ts";
-import { restoreRecords } from "./rollback-headers.ts";
+import { restoreBookkeeping } from "./rollback-headers.ts";
 
 /** The differences that a command would make in a repository, by their paths in it. */
 type Differences = ReadonlyMap<string, OrderedDifference>;
@@ -30,33 +32,58 @@ function byRepository(
     differences: Differences,
     context: { readonly remote: Remote; readonly into: Sink },
   ) => Promise<void>,
+  /** An earlier state, whose repositories count too. */
+  earlierHead?: (remote: Remote) => Promise<VerifiedHead>,
 ): Compare {
   return ChangeSet.comparing(async (changes, remote, options) => {
     const all = new Spool<OrderedDifference>();
-    const groups = new Map<string, Map<string, OrderedDifference>>();
     try {
       const compared = await compare(remote, { ...options, into: all });
-      const tree = new RepositoryFiles({ ...remote, head: await remote.head, directory: "" });
-      for (const difference of all) {
-        const found = await findRepository(tree, difference.path);
-        if (found === undefined) options.into.push(difference);
-        else
-          groups.set(
-            found.directory,
-            (groups.get(found.directory) ?? new Map()).set(found.path, difference),
-          );
-      }
+      const heads = [await remote.head, ...(earlierHead ? [await earlierHead(remote)] : [])];
+      const states = heads.map((head) => new RepositoryFiles({ ...remote, head, directory: "" }));
+      const groups = await groupByRepository(all, states, options.into);
       for (const [directory, differences] of groups) {
         const edit = await RepositoryEdit.open(remote, directory, changes);
         await edit.prepare([...differences.keys()].filter(formatOfPath));
         await handle(edit, differences, { remote, into: options.into });
         await edit.finish();
+        if (earlierHead !== undefined) await noteIfUnsigned(edit, remote);
       }
       return compared;
     } finally {
       all.close();
     }
   });
+}
+
+async function groupByRepository(
+  differences: Iterable<OrderedDifference>,
+  states: readonly RepositoryFiles[],
+  others: Sink,
+): Promise<ReadonlyMap<string, Differences>> {
+  const groups = new Map<string, Map<string, OrderedDifference>>();
+  for (const difference of differences) {
+    const found = await innermost(states, difference.path);
+    if (found === undefined) others.push(difference);
+    else
+      groups.set(
+        found.directory,
+        (groups.get(found.directory) ?? new Map()).set(found.path, difference),
+      );
+  }
+  return groups;
+}
+
+async function innermost(
+  states: readonly RepositoryFiles[],
+  path: string,
+): ReturnType<typeof findRepository> {
+  let best: Awaited<ReturnType<typeof findRepository>>;
+  for (const state of states) {
+    const found = await findRepository(state, path);
+    if (found && found.directory.length >= (best?.directory.length ?? 0)) best = found;
+  }
+  return best;
 }
 
 /** Returns the managed paths, and passes the other differences on. */
@@ -125,24 +152,23 @@ export function compareRollback(
   const prefix = to.path === "" ? "" : `${to.path}/`;
   const isExcluded = (path: string): boolean =>
     path.startsWith(prefix) && excludes(path.slice(prefix.length), false);
+  const earlierHead = async ({ client, head }: Remote): Promise<VerifiedHead> =>
+    fetchHeadAt(client, defined(await head, "the comparison has found a state"), at);
   return byRepository(
     compareCopy({ ...to, at }, { ...to, isExact: true }),
     async (edit, differences, { remote, into }) => {
-      const newest = defined(edit.files.place.head, "a repository exists in some state");
-      const old = new RepositoryFiles({
-        ...edit.files.place,
-        head: await fetchHeadAt(remote.client, newest, at),
-      });
+      const old = new RepositoryFiles({ ...edit.files.place, head: await earlierHead(remote) });
       const managed = await selectManaged(
         new Map([...differences].filter(([path]) => !isBookkeeping(path))),
         new ManagedPaths(edit.files, old),
         into,
       );
-      await restoreRecords(edit, differences);
+      await restoreBookkeeping(edit, differences);
       await new Rollback(edit, old, remote.warn).run(managed, (path) =>
         isExcluded(edit.files.inTree(path)),
       );
     },
+    earlierHead,
   );
 }
 

@@ -183,7 +183,7 @@ export class FolderAdmission {
         // Another command has taken it out of the index, and a watcher must not undo that.
         if (before !== undefined)
           inputs.push(difference(index, await edit.files.file(index), leaf));
-        inputs.push(difference(path, before, leaf));
+        if (before?.digest !== leaf?.digest) inputs.push(difference(path, before, leaf));
       } catch (error) {
         this.#skip(pass, source, error);
       }

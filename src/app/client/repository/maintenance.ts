@@ -109,7 +109,18 @@ export function comparePruning(
       "pruning takes names without versions; to remove a version, use: smalti repo rm TREE NAME=VERSION",
     );
   return compareEdit(directory, async (edit, { warn }, { dryRun }) => {
-    const groups = versionGroups(await selectListings(edit.files, selection));
+    const listings = await selectListings(edit.files, selection);
+    // Each stream of a module needs its own versions.
+    const hasModules = String(await edit.read("repodata/repomd.xml")).includes(
+      '<data type="modules"',
+    );
+    if (hasModules)
+      warn(
+        "note: RPMs are not pruned in a repository with modules; remove them by name and version",
+      );
+    const groups = versionGroups(
+      listings.filter(({ format }) => !hasModules || format.name !== "rpm"),
+    );
     for (const one of groups.flatMap((group) => outdatedIn(group, keep))) {
       edit.removals.withdraw(one);
       if (dryRun === true) announce(one, warn);

@@ -226,6 +226,14 @@ export class RepositoryEdit implements RepositoryDraft {
     this.configure({ origin: ownOrigin, label: ownLabel });
   }
 
+  /** Makes the update conflict with the removal of the repository, if the publisher's grant allows that. */
+  async relyOnMarker({ name }: PackageFormat): Promise<void> {
+    const marker = `${markerDirectory}/${name}`;
+    if (!(await this.#mayWrite(marker))) return;
+    await this.write(marker, new Uint8Array(0));
+    this.#changes.relyOn(this.files.inTree(marker));
+  }
+
   /** Changes some settings. Existing suites get them through {@link writeWith}. */
   configure(settings: RepositorySettings): void {
     this.#newSettings = { ...this.#newSettings, ...settings };

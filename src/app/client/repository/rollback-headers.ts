@@ -14,21 +14,21 @@ import {
 } from "../../shared/packages/index.ts";
 import {
   gpgKeyPath,
+  isBookkeeping,
   markerDirectory,
-  removedDirectory,
 } from "../../shared/repository-layout/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
 import { readSettings } from "./settings.ts";
 
-/** Restores the records of removals. It deletes none, so no version can get other bytes. Call it before other changes. */
-export async function restoreRecords(
+/** Restores markers and the records of removals. It deletes none, so no version can get other bytes. Call it before other changes. */
+export async function restoreBookkeeping(
   edit: RepositoryEdit,
   differences: ReadonlyMap<string, OrderedDifference>,
 ): Promise<void> {
   for (const [path, { before, after }] of differences)
-    if (path.startsWith(`${removedDirectory}/`) && before === undefined && after !== undefined)
+    if (isBookkeeping(path) && path !== gpgKeyPath && before === undefined && after !== undefined)
       await edit.put(path, { leaf: after });
 }
 

@@ -86,6 +86,7 @@ export async function clientEnvironment(
     pnpm_config_https_proxy: url,
     pnpm_config_no_proxy: "none.invalid",
     pnpm_config_fetch_retries: "0",
+    YARN_ENABLE_TELEMETRY: "0",
     YARN_HTTP_PROXY: url,
     YARN_HTTPS_PROXY: url,
     PATH: `${join(directory, "bin")}:${process.env["PATH"]}`,

@@ -58,7 +58,7 @@ export async function respondToNpm(
   if (tagged !== undefined) return respondForTags(request, { name: tagged, tag }, uploads);
   throw new CodedError(
     method === "GET" ? "NOT_FOUND" : "USAGE",
-    "this temporary registry serves only uploads, tags and deprecations; to remove a package, see: smalti repo rm --help",
+    `this temporary registry serves only single uploads, tags and deprecations, and not ${JSON.stringify(path.slice(0, 100))}; for other changes, see: smalti repo --help`,
   );
 }
 

@@ -11,7 +11,7 @@ import type { Uploads } from "./uploads.ts";
 /** A registry that is listening. */
 interface Registry {
   readonly url: string;
-  /** The first package that it has refused. */
+  /** Why it first refused a package, or a request to another registry. */
   readonly refusal: () => unknown;
   close(): Promise<void>;
 }
@@ -51,12 +51,13 @@ export async function startRegistry(
   const server = createServer({ requestTimeout: 0 });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const own = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  let refusal: unknown;
   const blocked = (host: string): CodedError => {
     const message = `blocked a request to ${JSON.stringify(host)}; if an option or a file of the project names that registry, remove the setting`;
     warn(message);
+    refusal ??= new CodedError("COMMAND_FAILED", `${message}; nothing was added`);
     return new CodedError("BLOCKED", message);
   };
-  let refusal: unknown;
   const respond = async (request: IncomingMessage): Promise<object> => {
     const { host, pathname } = new URL((request.url ?? "").replace(/^\/+/, "/"), `http://${own}`);
     if (host !== own) throw blocked(host);

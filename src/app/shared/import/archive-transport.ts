@@ -5,7 +5,7 @@ import { currentBandwidth, transferClock } from "../http/index.ts";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
 import { SourceError } from "./source-error.ts";
-import type { SourceSsrfGuard } from "./ssrf-guard.ts";
+import { http1Only, type SourceSsrfGuard } from "./ssrf-guard.ts";
 
 /** Idle timeout, milliseconds. */
 const idleTimeoutMs = 60_000;
@@ -111,7 +111,14 @@ export class ArchiveTransport {
     const dispatcher =
       proxy === undefined
         ? new Agent({ ...options, connect: this.#guard.connector })
-        : new ProxyAgent({ ...options, ...proxyOptions(proxy), proxyTunnel: false });
+        : new ProxyAgent({
+            ...options,
+            ...proxyOptions(proxy),
+            ...http1Only,
+            requestTls: http1Only,
+            proxyTls: http1Only,
+            proxyTunnel: false,
+          });
     this.#dispatchers.set(proxy ?? "", dispatcher);
     return dispatcher;
   }

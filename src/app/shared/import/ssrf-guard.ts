@@ -5,6 +5,9 @@ import { isPrivateAddress, publicOnlyLookup } from "../http/index.ts";
 import { authorizationOf, type Login } from "./login.ts";
 import { SourceError } from "./source-error.ts";
 
+/** With HTTP/2, undici takes a response that the server has cancelled for a complete one. */
+export const http1Only = { allowH2: false } as const;
+
 /** Returns `host:port` as used for connections. */
 function hostAndPort({ hostname, port, protocol }: URL | buildConnector.Options): string {
   const host = hostname.replace(/^\[(.*)\]$/, "$1").toLowerCase();
@@ -63,8 +66,12 @@ export class SourceSsrfGuard {
 
   /** Connector for an HTTP client. It checks every connection after name resolution. */
   get connector(): buildConnector.connector {
-    const unrestricted = buildConnector({ lookup: toLookupFunction(resolver.trusted) });
+    const unrestricted = buildConnector({
+      ...http1Only,
+      lookup: toLookupFunction(resolver.trusted),
+    });
     const publicOnly = buildConnector({
+      ...http1Only,
       lookup: publicOnlyLookup(resolver.untrusted, privateAddressError),
     });
     return (options, done) => {

@@ -1,6 +1,6 @@
 // The worker module of `catalogInThread`.
 
 import { parentPort, workerData } from "node:worker_threads";
-import { type CatalogSource, catalogOf } from "./catalog.ts";
+import { type CatalogSource, catalogsOf } from "./catalog.ts";
 
-parentPort?.postMessage((workerData as readonly CatalogSource[]).map(catalogOf));
+parentPort?.postMessage(catalogsOf(workerData as readonly CatalogSource[]));

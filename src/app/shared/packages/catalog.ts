@@ -102,7 +102,7 @@ function readCatalog(source: CatalogSource): Catalog {
     0,
   );
   const isValid = ([name, text]: readonly [string, string]): boolean =>
-    name.length <= 214 && text !== "";
+    /^[!-~]{1,214}$/.test(name) && text !== "";
   demand(
     packages.size <= catalogMax.names &&
       characters <= catalogMax.characters &&
@@ -112,11 +112,16 @@ function readCatalog(source: CatalogSource): Catalog {
   return { packages, characters };
 }
 
-/** Returns `undefined` for an index that is invalid or too large. */
-export function catalogOf(source: CatalogSource): Catalog | undefined {
-  try {
-    return readCatalog(source);
-  } catch {
-    return undefined;
-  }
+/** Gives `undefined` for an index that is invalid, or that makes all of them together too large. */
+export function catalogsOf(sources: readonly CatalogSource[]): readonly (Catalog | undefined)[] {
+  let characters = 0;
+  return sources.map((source) => {
+    try {
+      const catalog = characters <= catalogMax.characters ? readCatalog(source) : undefined;
+      characters += catalog?.characters ?? 0;
+      return characters <= catalogMax.characters ? catalog : undefined;
+    } catch {
+      return undefined;
+    }
+  });
 }

@@ -87,16 +87,17 @@ function rpm({ url, id }: Place): Commands {
 
 /** The address at which a host serves its own names, and sends clients to their usual registry for all others. */
 function orElse(url: string, usual: string): string {
-  // The usual registry is this address if the command has run before.
-  const unwrap = `s#^${url.replace(/[+[\]]/g, "\\$&")}/.or(.*)/.get/#\\1#`;
-  return `"${url}/.or$(${usual} | sed -E '${unwrap}; s#^([a-z]+)://(.*@)?#/\\1/#; s#/+$##')/.get/"`;
+  // The usual registry has this address in it if the command has run before.
+  const own = url.replace("://", "/").replace(/[+[\]]/g, "\\$&");
+  const edits = ["s#^([a-z]+)://([^/]*@)?#/\\1/#", `s#/${own}/.or(.*)/.get#\\1#`, "s#/+$##"];
+  return `"${url}/.or$(${usual} | sed -E '${edits.join("; ")}')/.get/"`;
 }
 
 /** The setting stays in the project, so that no later command asks a public registry for these names. */
 function npm({ url, isSelfContained }: Place): Commands {
   const settings = `"registry=$registry"${isSelfContained ? "" : " replace-registry-host=never"}`;
   const lines = [
-    `registry=${isSelfContained ? `'${url}/'` : orElse(url, "npm config get registry")}`,
+    `registry=${isSelfContained ? `'${url}/'` : orElse(url, 'cd "$(npm prefix)" && npm config get registry')}`,
     `printf '\\n%s\\n' ${settings} >>"$(npm prefix)/.npmrc"`,
     // A variable of the environment would override the file.
     'npm install --registry "$registry" PACKAGE',

@@ -120,8 +120,19 @@ function* namesIn(
   }
   if (repository.uses("npm")) yield* collectNames(repository, "", names);
   if (repository.uses("python")) yield* collectNames(repository, "simple", names);
-  return [...names].sort();
+  return [...names].filter((name) => /^[!-~]{1,214}$/.test(name)).sort();
 }
+
+/** What a page is built from. */
+export interface CatalogReader {
+  overview(repository: ServedRepository): Promise<Overview>;
+  /** Leaves out what it cannot read. */
+  read(repository: ServedRepository, files: readonly IndexFile[]): Promise<readonly ReadIndex[]>;
+  /** Whether other pages may be waiting for this one. */
+  readonly isExclusive: boolean;
+}
+
+class NotCached extends Error {}
 
 /** Reads and caches what the pages of repositories show. */
 export class Catalogs {
@@ -135,51 +146,57 @@ export class Catalogs {
     maxSize: 2 * pageMax.names,
     sizeCalculation: (names) => names.length + 1000,
   });
+  readonly #exclusive = new FairLimiter(1);
 
-  /** One thread at a time, in turn for each tree. */
-  readonly #parsing = new FairLimiter(1);
-  readonly #collecting = new FairLimiter(1);
+  /**
+   * Builds a page from the cache. If that lacks something, the page waits for its tree's turn, and starts again. So a
+   * waiting page holds no catalog, and only one page at a time has catalogs outside the cache.
+   */
+  async build<T>(tree: string, page: (reader: CatalogReader) => Promise<T>): Promise<T> {
+    const attempt = (isExclusive: boolean): Promise<T> =>
+      page({
+        isExclusive,
+        overview: (repository) => this.#overview(repository, isExclusive),
+        read: (repository, files) => this.#read(repository, files, isExclusive),
+      });
+    try {
+      return await attempt(false);
+    } catch (error) {
+      if (!(error instanceof NotCached)) throw error;
+    }
+    return this.#exclusive.run(tree, () => attempt(true));
+  }
 
-  async overview(repository: ServedRepository): Promise<Overview> {
+  async #overview(repository: ServedRepository, isExclusive: boolean): Promise<Overview> {
     const files = [
       ...(repository.uses("apt") ? await aptTables(repository) : []),
       ...(repository.uses("rpm") ? await rpmTables(repository) : []),
     ];
-    const tables = await this.read(repository, files);
+    const tables = await this.#read(repository, files, isExclusive);
     const directory = repository.entry("");
     const key = `${directory?.kind === "directory" && directory.root} ${tables.map(({ index }) => index)}`;
-    const collect = async (): Promise<readonly string[]> => {
-      const found = this.#names.get(key) ?? (await runInSlices(namesIn(repository, tables)));
-      this.#names.set(key, found);
-      return found;
-    };
-    const names =
-      this.#names.get(key) ?? (await this.#collecting.run(repository.place.tree, collect));
+    if (!isExclusive && !this.#names.has(key)) throw new NotCached();
+    const names = this.#names.get(key) ?? (await runInSlices(namesIn(repository, tables)));
+    this.#names.set(key, names);
     return { names, tables, isPartial: tables.length < files.length };
   }
 
-  /** Leaves out what it cannot read. */
-  async read(
+  async #read(
     repository: ServedRepository,
     files: readonly IndexFile[],
+    isExclusive: boolean,
   ): Promise<readonly ReadIndex[]> {
     const keyOf = ({ format, index, file }: IndexFile): string =>
       `${repository.place.tree} ${format === "apt" ? "" : index} ${file.digest}`;
     const wanted = withinBudget(new Map(files.map((one) => [keyOf(one), one])).values());
-    const found = new Map<string, Catalog | undefined>();
-    const missing = (): readonly IndexFile[] => {
-      for (const key of wanted.map(keyOf))
-        found.set(key, found.get(key) ?? this.#catalogs.get(key));
-      return wanted.filter((one) => found.get(keyOf(one)) === undefined);
-    };
-    const parseMissing = async (): Promise<void> => {
-      for (const [one, catalog] of await parse(repository, missing())) {
-        found.set(keyOf(one), catalog);
-        // The cause may be another index, or a busy machine.
-        this.#catalogs.set(keyOf(one), catalog, catalog === unreadable ? { ttl: retryMs } : {});
-      }
-    };
-    if (missing().length > 0) await this.#parsing.run(repository.place.tree, parseMissing);
+    const found = new Map(wanted.map(keyOf).map((key) => [key, this.#catalogs.get(key)]));
+    const missing = wanted.filter((one) => found.get(keyOf(one)) === undefined);
+    if (!isExclusive && missing.length > 0) throw new NotCached();
+    for (const [one, catalog] of await parse(repository, missing)) {
+      found.set(keyOf(one), catalog);
+      // The cause may be another index, or a busy machine.
+      this.#catalogs.set(keyOf(one), catalog, catalog === unreadable ? { ttl: retryMs } : {});
+    }
     return files.flatMap((one) => {
       const catalog = found.get(keyOf(one)) ?? unreadable;
       return catalog === unreadable ? [] : { ...one, catalog };

@@ -8,9 +8,8 @@ import { parseTreeLocation } from "../files/tree-location.ts";
 import { referenceTo } from "../references.ts";
 import { ServedRepository } from "./served-repository.ts";
 
-/** The other registry may be such an address itself. */
-const route =
-  /^(.{1,512}?)\/\.or(?:\/(https?)\/([\w.:[\]-]{1,300}(?:\/[!-~]{0,512})?))?\/\.get\/(.+)$/;
+/** What lies between the first `/.or` and the last `/.get/`. It may be such an address itself. */
+const registryPart = /^(?:\/(https?)\/([\w.:[\]-]+(?:\/[!-~]*)?))?$/;
 /** A browser must not follow a link through a mirror to any site. */
 const installer = /^(npm|pnpm|yarn|pip|uv|bun)\//i;
 const publicIndex = "https://pypi.org/simple";
@@ -60,9 +59,15 @@ interface Address extends Readonly<Record<"base" | "root" | "other" | "rest", st
 }
 
 function parseAddress(rawPath: string, agent: string): Address | undefined {
-  if (!rawPath.includes("/.or/") || !installer.test(agent)) return undefined;
-  const [, base, scheme, registry, rest = ""] = route.exec(rawPath) ?? [];
-  if (base === undefined) return undefined;
+  const [start, end] = [rawPath.indexOf("/.or/"), rawPath.lastIndexOf("/.get/")];
+  if (start < 1 || end < start || !installer.test(agent)) return undefined;
+  const [base, rest] = [rawPath.slice(0, start), rawPath.slice(end + "/.get/".length)];
+  const [middle, scheme, registry] =
+    registryPart.exec(rawPath.slice(start + "/.or".length, end)) ?? [];
+  // The other registry might resolve an odd request to one of the repository's names.
+  const isPlain =
+    /^[\w@~-][\w@~.+/-]*$/.test(decodeURIComponent(rest)) && !/\/\./.test(decodeURIComponent(rest));
+  if (middle === undefined || !isPlain) return undefined;
   const isPython = /^(pip|uv)/i.test(agent);
   const [root, usual] = isPython ? [base.replace(/\/simple$/, ""), publicIndex] : [base, ""];
   return { base, root, rest, isPython, other: scheme ? `${scheme}://${registry}` : usual };

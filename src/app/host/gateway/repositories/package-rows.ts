@@ -2,7 +2,7 @@
 
 import type { CatalogRow } from "../../../shared/packages/index.ts";
 import type { FormatName } from "../../../shared/repository-layout/index.ts";
-import { type Catalogs, indicesOfName, type Overview, type ReadIndex } from "./catalogs.ts";
+import { type CatalogReader, indicesOfName, type Overview, type ReadIndex } from "./catalogs.ts";
 import type { ServedRepository } from "./served-repository.ts";
 
 /** A file of a package, and the suites that list it. */
@@ -20,7 +20,7 @@ export interface NamedRows {
 /** Where rows come from. */
 export interface RowSource {
   readonly repository: ServedRepository;
-  readonly catalogs: Catalogs;
+  readonly catalogs: CatalogReader;
   readonly overview: Overview;
   /** Resolves when the visitor may use the event loop again. */
   readonly pause: () => Promise<void>;
@@ -105,7 +105,8 @@ function firstOfEachFormat(rows: readonly VersionRow[]): readonly VersionRow[] {
 export function searchNames(names: readonly string[], find: string): readonly string[] {
   if (find === "") return names;
   const text = find.toLowerCase();
-  const matches = names.filter((name) => name.toLowerCase().includes(text));
-  const begins = (name: string): boolean => name.toLowerCase().startsWith(text);
-  return [...matches.filter(begins), ...matches.filter((name) => !begins(name))];
+  const { 0: first = [], 1: others = [] } = Object.groupBy(names, (name) =>
+    Math.sign(name.toLowerCase().indexOf(text)),
+  );
+  return [...first, ...others];
 }

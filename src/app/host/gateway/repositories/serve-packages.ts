@@ -1,4 +1,5 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
+import { yieldIfDue } from "../../../shared/async/index.ts";
 import {
   type ClientUsage,
   describeUsage,
@@ -79,17 +80,14 @@ export async function tryServePackages(
   reply.header("vary", [reply.getHeader("vary"), "accept"].filter(Boolean).join(", "));
   if (!isFromBrowser(request) || queryOf(request, "files") !== undefined) return false;
   const name = queryOf(request, "package");
-  const overview = await context.catalogs.overview(repository);
-  await waitForFairShare(request);
-  const source = {
-    repository,
-    overview,
-    catalogs: context.catalogs,
-    pause: () => waitForFairShare(request),
-  };
-  const page = await (name === undefined
-    ? listPage(context, location, source)
-    : namePage(context, location, { ...source, name }));
+  const page = await context.catalogs.build(location.tree, async (catalogs) => {
+    const pause = catalogs.isExclusive ? yieldIfDue : () => waitForFairShare(request);
+    const source = { repository, catalogs, pause, overview: await catalogs.overview(repository) };
+    await pause();
+    return name === undefined
+      ? listPage(context, location, source)
+      : namePage(context, location, { ...source, name });
+  });
   if (page === undefined)
     refusePath(context, { status: 404, code: "NOT_FOUND", message: `there is no package ${name}` });
   else send(reply, location, page);

@@ -3,7 +3,7 @@ import { readAll } from "../../../shared/http/index.ts";
 import { markerDirectory } from "../../../shared/repository-layout/index.ts";
 import type { File } from "../files/file-headers.ts";
 import { readerFor, type TreeHost } from "../files/tree-host.ts";
-import type { TreeLocation } from "../files/tree-location.ts";
+import { resolvePath, type TreeLocation } from "../files/tree-location.ts";
 
 /** A repository has few suites and components. */
 const namesMax = 256;
@@ -21,12 +21,12 @@ export class ServedRepository {
     this.place = place;
   }
 
-  /** Returns `undefined` for another directory. */
+  /** Follows links. Returns `undefined` for another directory. */
   static at(host: TreeHost, { record, tree, names }: Place): ServedRepository | undefined {
-    const repository = new ServedRepository(host, { record, tree, names });
-    return tree !== "" && repository.entry(markerDirectory)?.kind === "directory"
-      ? repository
-      : undefined;
+    const found = tree === "" ? undefined : resolvePath(host, { record, tree, names });
+    if (found === undefined || "status" in found) return undefined;
+    const repository = new ServedRepository(host, { record, tree, names: found.names });
+    return repository.entry(markerDirectory)?.kind === "directory" ? repository : undefined;
   }
 
   /** The path in the tree. */
