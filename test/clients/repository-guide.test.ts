@@ -76,6 +76,7 @@ describe(`the commands of ${page.path} work as they are written`, () => {
       CI: "true",
       npm_config_audit: "false",
       npm_config_registry: `${url}/public/`,
+      pnpm_config_minimum_release_age: "0",
       PIP_CONFIG_FILE: "/dev/null",
       PIP_EXTRA_INDEX_URL: `${url}/public/simple`,
       PIP_INDEX_URL: `${url}/public/simple`,
@@ -90,8 +91,8 @@ describe(`the commands of ${page.path} work as they are written`, () => {
     ["dnf", (lines: string) => `${lines}dnf install -y demo`, "root/opt/lib"],
     ["npm", (lines: string) => lines.replace("PACKAGE", "@demo/thing"), "node_modules/leaf"],
     [
-      "npm or pnpm",
-      (lines: string) => lines.replace(/npm(.*)PACKAGE/, "pnpm$1@demo/thing"),
+      "pnpm",
+      (lines: string) => lines.replace("PACKAGE", "@demo/thing"),
       "node_modules/@demo/thing",
     ],
     [
@@ -102,6 +103,7 @@ describe(`the commands of ${page.path} work as they are written`, () => {
   ] as const)
     test(`users of ${client} install with the printed commands`, async () => {
       const cwd = await mkdtemp(join(work, "user-"));
+      await put(join(cwd, ".npmrc"), `registry=${url}/public/`);
       await put(join(cwd, "package.json"), "{}");
       const { code, stderr } = await run(cwd, [complete(await printed(client))]);
       assert.equal(code, 0, stderr);

@@ -83,6 +83,8 @@ describe("add --run", () => {
       await put(wheel, wheelOf("w", "1.0"));
       await outputOf(shell(`smalti add ${tree} --run '${tool} ${wheel}'`));
       assert.equal(await shown(tree), "1.0");
+      const stale = `TWINE_PASSWORD=old UV_PUBLISH_TOKEN=old ${tool} ${wheel}; ${tool} ${wheel}`;
+      await failureOf(shell(`smalti add ${tree} --run '${stale}'`), 1, /NOT_PERMITTED/);
       await put(wheel, wheelOf("w", "1.0", "Summary: rebuilt\n"));
       await failureOf(shell(`smalti add ${tree} --run '${tool} ${wheel}'`), 1, /exists with other/);
       await failureOf(

@@ -141,7 +141,7 @@ class ArchiveReader {
       !["Suite", "Codename"].some((key) => suite.fields.get(key) === name)
     )
       throw refusal(
-        `${release} must have ${name} as its Suite or Codename, and names of letters, digits and . _ + -`,
+        `${release} must have ${name} as its Suite or Codename, and only letters, digits and . _ + - in these names: ${JSON.stringify(names.join(" ").slice(0, 300))}`,
       );
     this.suites.set(name, { ...suite, files: new Map(), version: 2 });
     this.#noteSignature(release, [inline], [detached, release]);

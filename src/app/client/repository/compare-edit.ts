@@ -1,3 +1,4 @@
+import { aptFormat } from "../../shared/packages/index.ts";
 import { isAptName } from "../../shared/repository-layout/index.ts";
 import type { Compare, CompareOptions, Remote } from "../changes/index.ts";
 import { asDirectory, findDestination } from "../publish/index.ts";
@@ -23,6 +24,7 @@ export function compareEdit(
     const localFiles = (await change(edit, remote, options)) ?? 0;
     await edit.finish();
     await noteNewSuites(edit);
+    await noteNewComponents(edit);
     await noteIfUnsigned(edit, remote);
     return { localFiles, treeRoot: await remote.client.rootOf(await remote.head, remote.tree) };
   });
@@ -43,5 +45,19 @@ async function noteNewSuites(edit: RepositoryEdit): Promise<void> {
     if (!path.startsWith("dists/") || (await edit.files.entry(path))) continue;
     const others = (await edit.list("dists")).filter(isAptName).join(", ");
     if (others !== "") edit.warn(`note: ${path.split("/")[1]} is a new suite, beside ${others}`);
+  }
+}
+
+async function noteNewComponents(edit: RepositoryEdit): Promise<void> {
+  const paths = edit
+    .editsOf(aptFormat)
+    .keys()
+    .map((index) => index.split("/", 3).join("/"));
+  for (const path of new Set(paths)) {
+    const [, suite, component] = path.split("/");
+    if ((await edit.files.entry(`dists/${suite}/Release`)) && !(await edit.files.entry(path)))
+      edit.warn(
+        `note: ${component} is a new component of ${suite}; its users must add it to their sources`,
+      );
   }
 }

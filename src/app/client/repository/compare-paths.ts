@@ -163,7 +163,7 @@ export function compareRollback(
         new ManagedPaths(edit.files, old),
         into,
       );
-      await restoreBookkeeping(edit, differences);
+      await restoreBookkeeping(edit, old);
       await new Rollback(edit, old, remote.warn).run(managed, (path) =>
         isExcluded(edit.files.inTree(path)),
       );

@@ -60,7 +60,10 @@ export async function findVersions(
 async function pathsBelow(files: RepositoryFiles, target: string): Promise<readonly string[]> {
   const paths: string[] = [];
   // The builds for single suites are in directories of their own.
-  const suites = /^pool\/[^/]+$/.test(target) ? await files.list("dists") : [];
+  const below = /^pool\/[^/]+$/.test(target) ? [target, `${removedDirectory}/${target}`] : [];
+  const suites = (await Promise.all(below.map((path) => files.list(path))))
+    .flat()
+    .filter((name) => !formatOfPath(`${target}/${name}`));
   for (const directory of [target, ...["-", ...suites].map((name) => `${target}/${name}`)])
     for (const above of ["", `${removedDirectory}/`])
       for (const name of await files.list(above + directory))

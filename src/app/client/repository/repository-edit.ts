@@ -31,6 +31,7 @@ import { NoticeBoard } from "../verify/index.ts";
 import type { ChangeSet } from "./change-set.ts";
 import { inTheWay } from "./change-set.ts";
 import { signedPath, signLocally } from "./index-signing.ts";
+import { findHolders } from "./listings.ts";
 import { Removals } from "./removals.ts";
 import { type FileLeaf, indexBytesMax, RepositoryFiles } from "./repository-files.ts";
 import { encodeSettings, readSettings } from "./settings.ts";
@@ -67,6 +68,8 @@ export class RepositoryEdit implements RepositoryDraft {
   readonly #added = new Map<string, Digest>();
   /** Generated files that the user removes with their directory. They read as absent. Bound: the same. */
   readonly #dropped = new Set<string>();
+  /** Packages that get other bytes, as in a rollback past the removal of the repository. Bound: the same. */
+  readonly #overwritten = new Set<string>();
   #settings: RepositorySettings = {};
   #newSettings: RepositorySettings | undefined;
   #takedowns: Promise<TakedownLookup | undefined> | undefined;
@@ -191,6 +194,8 @@ export class RepositoryEdit implements RepositoryDraft {
     if (format === undefined) throw foreignIndexError(path);
     // The first part of a large import must already tell its witnesses that this is a repository.
     await this.markFormat(format);
+    if (((await this.files.file(path))?.digest ?? leaf.digest) !== leaf.digest)
+      this.#overwritten.add(path);
     await this.put(path, { leaf: { ...leaf, executable: false }, file });
     if (metadata instanceof Uint8Array)
       await this.write(`${path}.metadata`, inflateRawSync(metadata));
@@ -284,9 +289,19 @@ export class RepositoryEdit implements RepositoryDraft {
     this.#dropped.add(path);
   }
 
+  async #refuseStaleEntries(): Promise<void> {
+    for (const [path, listings] of await findHolders(this, this.#overwritten))
+      if (
+        this.#overwritten.has(path) &&
+        listings.some((one) => !this.editsOf(one.format).get(one.index)?.has(one.path))
+      )
+        throw versionExistsError(path, "is listed");
+  }
+
   /** Writes and signs the indices. Throws FOREIGN_INDEX, UNSIGNABLE. */
   async finish(): Promise<void> {
     if (await this.removals.apply()) this.#changes.guardsUnchanged = true;
+    await this.#refuseStaleEntries();
     const isSigned = [...this.#edits.keys()].some(({ adoptedPath }) => adoptedPath);
     if (isSigned || this.#newSettings)
       this.#settings = { ...(await readSettings(this.files)), ...this.#newSettings };

@@ -1,5 +1,7 @@
 // What a rollback restores beside entries: whatever the old state knew, and the present one has lost.
 
+import type { Digest } from "../../../core/base/index.ts";
+import type { Leaf } from "../../../core/mirror/index.ts";
 import {
   aptFormat,
   aptPlaceOf,
@@ -14,10 +16,11 @@ import {
 } from "../../shared/packages/index.ts";
 import {
   gpgKeyPath,
-  isBookkeeping,
   markerDirectory,
+  removedDirectory,
+  removedPath,
 } from "../../shared/repository-layout/index.ts";
-import type { OrderedDifference } from "../publish/index.ts";
+import { compareTrees } from "../publish/index.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
 import { readSettings } from "./settings.ts";
@@ -25,11 +28,37 @@ import { readSettings } from "./settings.ts";
 /** Restores markers and the records of removals. It deletes none, so no version can get other bytes. Call it before other changes. */
 export async function restoreBookkeeping(
   edit: RepositoryEdit,
-  differences: ReadonlyMap<string, OrderedDifference>,
+  old: RepositoryFiles,
 ): Promise<void> {
-  for (const [path, { before, after }] of differences)
-    if (isBookkeeping(path) && path !== gpgKeyPath && before === undefined && after !== undefined)
-      await edit.put(path, { leaf: after });
+  for (const [name, leaf] of await findLost(markerDirectory, edit.files, old))
+    if (`${markerDirectory}/${name}` !== gpgKeyPath)
+      await edit.put(`${markerDirectory}/${name}`, { leaf });
+  const records = await findLost(removedDirectory, edit.files, old);
+  await edit.files.prefetch([...records.keys()].flatMap((path) => [path, removedPath(path)]));
+  // A package that was added again needs no record.
+  for (const [path, leaf] of records)
+    if (path.endsWith("/index.json") || !(await edit.entry(path)))
+      await edit.put(removedPath(path), { leaf });
+}
+
+/** Returns the files below a directory that only the old state has. */
+async function findLost(
+  directory: string,
+  present: RepositoryFiles,
+  old: RepositoryFiles,
+): Promise<ReadonlyMap<string, Leaf>> {
+  const rootIn = async (state: RepositoryFiles): Promise<Digest | undefined> => {
+    const entry = await state.entry(directory);
+    return entry?.kind === "directory" ? entry.root : undefined;
+  };
+  const lost = new Map<string, Leaf>();
+  for await (const batch of compareTrees(old.place.client, {
+    before: await rootIn(present),
+    after: await rootIn(old),
+  }))
+    for (const { path, before, after } of batch)
+      if (before === undefined && after !== undefined) lost.set(path, after);
+  return lost;
 }
 
 /** Gives some indices their old fields, settings and further lists, unless the repository has newer ones. */

@@ -11,7 +11,7 @@ import type { Uploads } from "./uploads.ts";
 /** A registry that is listening. */
 interface Registry {
   readonly url: string;
-  /** Why it first refused a package, or a request to another registry. */
+  /** Why it first refused a change, or a request to another registry. */
   readonly refusal: () => unknown;
   close(): Promise<void>;
 }
@@ -33,6 +33,14 @@ function hasToken({ headers: { authorization = "" } }: IncomingMessage, token: s
   return timingSafeEqual(Buffer.from(sha256Text(given)), Buffer.from(sha256Text(token)));
 }
 
+/** npm posts its audits, which change nothing. */
+const isWrite = ({ method, url = "" }: IncomingMessage): boolean =>
+  method !== "GET" && method !== "HEAD" && !url.includes("/security/");
+
+/** Other programs on this machine must not make a run fail. Yarn calls itself `got`. */
+const isFromTool = ({ headers }: IncomingMessage): boolean =>
+  /^(p?npm|yarn|got|twine|uv)\b/i.test(headers["user-agent"] ?? "");
+
 /** npm shows the field `error`, and twine shows the reason phrase. */
 function refuse(response: ServerResponse, error: unknown): void {
   const message = messageOf(error);
@@ -40,6 +48,20 @@ function refuse(response: ServerResponse, error: unknown): void {
   response
     .writeHead(statusByCode[codeOf(error)] ?? 400, phrase, { "content-type": "application/json" })
     .end(JSON.stringify({ error: message }));
+}
+
+function dispatch(
+  request: IncomingMessage,
+  { pathname, isTrusted }: { readonly pathname: string; readonly isTrusted: boolean },
+  uploads: Uploads,
+): Promise<object> {
+  if (!isTrusted)
+    throw new CodedError(
+      "NOT_PERMITTED",
+      "this registry accepts only the token of its run; remove other tokens and passwords from the tool's options and settings",
+    );
+  const isForm = /^multipart\/form-data/i.test(request.headers["content-type"] ?? "");
+  return isForm ? receivePython(request, uploads) : respondToNpm(request, pathname, uploads);
 }
 
 /** Listens on a free port of loopback. Requests without the token get 401. As a proxy, it leads only to itself. */
@@ -61,17 +83,17 @@ export async function startRegistry(
   const respond = async (request: IncomingMessage): Promise<object> => {
     const { host, pathname } = new URL((request.url ?? "").replace(/^\/+/, "/"), `http://${own}`);
     if (host !== own) throw blocked(host);
-    if (!hasToken(request, token))
-      throw new CodedError("NOT_PERMITTED", "this registry accepts only the token of its run");
-    const isForm = /^multipart\/form-data/i.test(request.headers["content-type"] ?? "");
-    return (
-      isForm ? receivePython(request, uploads) : respondToNpm(request, pathname, uploads)
-    ).catch((error: unknown) => {
-      if (/^(BAD_PACKAGE|VERSION_EXISTS)$/.test(codeOf(error))) refusal ??= error;
-      // Some tools show no reason.
-      if (request.method !== "GET") warn(`refused an upload: ${messageOf(error)}`);
+    const isTrusted = hasToken(request, token);
+    try {
+      return await dispatch(request, { pathname, isTrusted }, uploads);
+    } catch (error) {
+      if (isWrite(request) && (isTrusted || isFromTool(request))) {
+        // Some tools show no reason.
+        warn(`refused an upload: ${messageOf(error)}`);
+        refusal ??= error;
+      }
       throw error;
-    });
+    }
   };
   server.on("request", (request, response) => {
     respond(request).then(

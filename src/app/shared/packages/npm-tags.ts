@@ -88,5 +88,9 @@ export function amendNpm(
       entries.set(found[0], { ...found[1], manifest });
     }
   }
+  // An import would undo the amendments, and leaves an added name alone.
+  const [first] =
+    amendments.length === 0 || entries.values().some(({ isAdded }) => isAdded) ? [] : entries;
+  if (first !== undefined) entries.set(first[0], { ...first[1], isAdded: true });
   return textsOf(entries);
 }

@@ -95,7 +95,7 @@ const changed = (text: string, change: Partial<PythonEntry>): string =>
 
 /** Returns an entry that is yanked, with a reason if there is one, or no longer. */
 export const withYank = (text: string, yanked: PythonEntry["yanked"]): string =>
-  changed(text, { yanked });
+  changed(text, { yanked, isAdded: true });
 
 /** Wheels and source distributions. */
 export const pythonFormat: PackageFormat = {
@@ -131,8 +131,21 @@ export const pythonFormat: PackageFormat = {
       const { isAdded, timeMs: known } = describe(path, text);
       return isAdded && known === undefined;
     });
+    const known = Array.from(listed, ([path, text]) => ({
+      ...(JSON.parse(text) as PythonEntry),
+      release: canonicalVersion(describe(path, text).version),
+    }));
+    // A further file of a yanked release is yanked too.
+    const yankOf = (path: string, text: string): PythonEntry["yanked"] =>
+      listed.has(path)
+        ? (JSON.parse(text) as PythonEntry).yanked
+        : known.find(({ release }) => release === canonicalVersion(describe(path, text).version))
+            ?.yanked;
     return new Map(
-      undated.map(([path, text]) => [path, changed(text, { uploadTime, isAdded: true })]),
+      undated.map(([path, text]) => [
+        path,
+        changed(text, { uploadTime, isAdded: true, yanked: yankOf(path, text) }),
+      ]),
     );
   },
   async write(edits, draft) {

@@ -49,6 +49,7 @@ type Place = UsagePlace & { readonly id: string };
 const clients = [
   ["apt", apt],
   ["rpm", rpm],
+  ["npm", pnpm],
   ["npm", npm],
   ["python", pip],
   ["python", uv],
@@ -102,7 +103,19 @@ function npm({ url, isSelfContained }: Place): Commands {
     // A variable of the environment would override the file.
     'npm install --registry "$registry" PACKAGE',
   ];
-  return { client: "npm or pnpm", lines, ...(!isSelfContained && { note: otherNames(`${url}/`) }) };
+  return { client: "npm", lines, ...(!isSelfContained && { note: otherNames(`${url}/`) }) };
+}
+
+/** pnpm reads the settings at the root of its workspace. Nothing is installed if another setting wins. */
+function pnpm({ url, isSelfContained }: Place): Commands {
+  const lines = [
+    `registry=${isSelfContained ? `'${url}/'` : orElse(url, "pnpm config get registry")}`,
+    `printf '\\n%s\\n' "registry=$registry" >>"$(dirname "$(pnpm root -w 2>/dev/null || pnpm root)")/.npmrc"`,
+    'pnpm config get registry | grep -F "$registry" && pnpm add PACKAGE',
+  ];
+  const note =
+    "If pnpm-workspace.yaml or the environment names a registry, put this address there.";
+  return { client: "pnpm", lines, note };
 }
 
 const otherNames = (plain: string): string =>
@@ -133,6 +146,6 @@ function pip({ url, isSelfContained }: Place): Commands {
 
 /** uv takes each name from the first index that has it. */
 function uv({ url, isSelfContained }: Place): Commands {
-  const others = isSelfContained ? ` --default-index '${url}/simple/'` : "";
+  const others = isSelfContained ? ` --default-index '${url}/simple/' --no-config` : "";
   return { client: "uv", lines: [`uv pip install --index '${url}/simple/'${others} PACKAGE`] };
 }

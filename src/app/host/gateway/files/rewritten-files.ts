@@ -54,14 +54,11 @@ export interface RewrittenFile {
   readonly withdrawn: readonly string[];
 }
 
-/**
- * Sends the rewritten file. Returns false if the stored file must be sent instead. The rewritten file has an ETag and a
- * digest of its own, is never signed, and shared caches must not store it, because it depends on the `Host` header.
- */
-export async function sendRewritten(
-  { host, request, reply }: { host: TreeHost; request: FastifyRequest; reply: FastifyReply },
+/** Returns `undefined` if the stored file must be used instead. */
+export async function readRewritten(
+  { host, request }: { host: TreeHost; request: FastifyRequest },
   file: RewrittenFile,
-): Promise<boolean> {
+): Promise<Buffer | undefined> {
   const base = baseUrlFor(host, request);
   // Clients that verify need the stored file, so only Cargo itself gets the rewritten `config.json`.
   const isApplicable =
@@ -72,7 +69,7 @@ export async function sendRewritten(
     file.size > rewriteBytesMax ||
     !host.blobs.has(file.digest)
   )
-    return false;
+    return undefined;
   const read = async (): Promise<Buffer | undefined> => {
     try {
       const pieces = readerFor(host, file.leaf).stream(file.digest, 0, file.size);
@@ -84,14 +81,24 @@ export async function sendRewritten(
     }
   };
   const directory = `${base}${file.directory}`;
-  const bytes =
-    file.view !== "cargo-config"
-      ? await packuments.fill(file, directory, {
-          directories: host.archive.directories,
-          read,
-          request,
-        })
-      : await rewriteCargoConfig(file, directory, read);
+  return file.view !== "cargo-config"
+    ? await packuments.fill(file, directory, {
+        directories: host.archive.directories,
+        read,
+        request,
+      })
+    : await rewriteCargoConfig(file, directory, read);
+}
+
+/**
+ * Sends the rewritten file. Returns false if the stored file must be sent instead. The rewritten file has an ETag and a
+ * digest of its own, is never signed, and shared caches must not store it, because it depends on the `Host` header.
+ */
+export async function sendRewritten(
+  { host, request, reply }: { host: TreeHost; request: FastifyRequest; reply: FastifyReply },
+  file: RewrittenFile,
+): Promise<boolean> {
+  const bytes = await readRewritten({ host, request }, file);
   if (bytes === undefined) return false;
   const digest = sha256(bytes);
   const etag = `"${digest}"`;

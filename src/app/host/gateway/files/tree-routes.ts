@@ -15,28 +15,21 @@ import { isFromBrowser, tryRedirectToPackage } from "../repositories/serve-packa
 import { trySendSigningKey } from "../repositories/signing-key.ts";
 import { trySendTrace } from "./archive-trace.ts";
 import { locateDelayed } from "./delayed-location.ts";
-import {
-  type File,
-  fileHeaders,
-  jsonAccept,
-  jsonTypes,
-  timeHeaders,
-  urlPath,
-} from "./file-headers.ts";
+import { describeRewrite } from "./describe-rewrite.ts";
+import { type File, fileHeaders, jsonAccept, jsonTypes, timeHeaders } from "./file-headers.ts";
 import { HotFiles } from "./hot-files.ts";
 import { isImmutableFile } from "./immutable-paths.ts";
 import { Listings } from "./listings.ts";
 import { redirectToTime } from "./memento.ts";
 import { sendMetalink } from "./mirror-links.ts";
+import { trySendNpmVersion } from "./npm-version.ts";
 import { isManifest, manifestHeaders, ociTree, refuseOci } from "./oci.ts";
 import { droppedHeightRefusal } from "./pinned.ts";
 import type { FileResponse, PathContext, RequestContext } from "./request-context.ts";
-import { type RewrittenFile, rewriteKindFor } from "./rewritten-files.ts";
 import { sendFile, withHotCache } from "./send-file.ts";
 import { serveDirectory, serveTrees } from "./send-listing.ts";
 import type { ResponseSigner, TreeHost } from "./tree-host.ts";
 import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-location.ts";
-import { findWithdrawn } from "./withdrawn-versions.ts";
 import { refuseIfWithheld, sendNotices } from "./withheld.ts";
 
 const readOnlyMessage =
@@ -184,7 +177,7 @@ async function serveLocation(context: PathContext, location: TreeLocation): Prom
 const withSlash = ({ host, rawPath }: PathContext): string =>
   referenceTo(`${rawPath}/`, { from: rawPath, host });
 
-/** Serves a generated file (metalink, trace or key) at a path where the tree has none, or refuses the request. */
+/** Serves a generated file (metalink, trace, npm version or key) at a path where the tree has none, or refuses the request. */
 async function serveUnresolved(
   context: PathContext,
   location: TreeLocation,
@@ -193,6 +186,7 @@ async function serveUnresolved(
   const { reply, path, rawPath } = context;
   if (await trySendMetalink(context, location, rawPath)) return reply;
   if (await trySendTrace(context, location)) return reply;
+  if (await trySendNpmVersion(context, location)) return reply;
   if (trySendSigningKey(context, location) || (await tryRedirectToRegistry(context))) return reply;
   if (refusal.isAbsent === true && !location.isPinned)
     await context.sign?.(context, {
@@ -297,30 +291,6 @@ async function serveFile(
   const response = { ...fields, ...(rewritten === undefined ? {} : { rewritten }) };
   if (key.length <= keyLengthMax && isFixedByHeight(location)) responses.set(key, response);
   return sendFile(context, response);
-}
-
-async function describeRewrite(
-  context: PathContext,
-  location: TreeLocation,
-  leaf: File,
-  type: string | undefined,
-): Promise<RewrittenFile | undefined> {
-  const { host, path } = context;
-  const { names, tree, record, isPinned, delayed, hasSlash } = location;
-  const isIndex = hasSlash || type !== undefined;
-  const isPython = names.at(-3) === "simple";
-  const withdrawn =
-    delayed && isIndex && host.blobs.has(leaf.digest)
-      ? await findWithdrawn(context, location, isPython)
-      : [];
-  const view = isPython && withdrawn.length > 0 ? "python-page" : rewriteKindFor(names, type);
-  if (view === undefined) return undefined;
-  const parentNames = names.slice(0, -1);
-  const [pin = ""] = isPinned ? path.replace(/^\//, "").split("/") : [];
-  const directory = `${urlPath([...(isPinned ? [pin] : []), tree, ...parentNames])}/`;
-  const sibling = host.archive.entry(record, tree, [...parentNames, "-"]);
-  const tarballs = sibling?.kind === "directory" ? sibling.root : undefined;
-  return { view, leaf, digest: leaf.digest, size: leaf.size, directory, tarballs, withdrawn };
 }
 
 /** Whether a URL means the same for as long as the served height does. */
