@@ -181,7 +181,7 @@ Version: ${version}
 Architecture: ${arch}
 Maintainer: ${maintainer}
 Installed-Size: ${kibibytes}
-Depends: adduser, libc6 (>= 2.34), libgcc-s1 (>= 4.2), libstdc++6 (>= 11)
+Depends: adduser, libatomic1 (>= 4.8), libc6 (>= 2.34), libgcc-s1 (>= 4.3), libstdc++6 (>= 11)
 Recommends: bzip2, ca-certificates, git, gpgv, rsync, xz-utils, zstd
 Section: net
 Priority: optional

@@ -58,8 +58,8 @@ export const repositoryMutants = [
   },
   {
     file: "app/client/upload-registry/registry-server.js",
-    find: "!hasToken(request, token)",
-    put: "false",
+    find: "isTrusted = hasToken(request, token)",
+    put: "isTrusted = true",
     says: "a repository: an upload needs no token",
     test: "clients/upload-tools",
   },

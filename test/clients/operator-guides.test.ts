@@ -233,7 +233,7 @@ function operators(): void {
   }
 
   test("docs/operating/troubleshooting.md: damaged hosts return as the page says", async () => {
-    await remedy("mirror", "data/state/data.mdb", "segmentation fault");
+    await remedy("mirror", "data/state/data.mdb", "STORAGE_STATE_CORRUPT");
     await remedy("b", "data/log/00000000.log", "STORAGE_LOG_CORRUPT");
   });
 

@@ -53,10 +53,12 @@ export async function buildImage({ work, root, deb }: Inputs): Promise<void> {
   const unused = [
     "dev",
     "root",
-    "usr/share",
-    "var/cache",
-    "var/lib/apt",
-    "var/lib/dpkg/info",
+    "usr/share/doc",
+    "usr/share/locale",
+    "usr/share/man",
+    "usr/share/zoneinfo",
+    "var/cache/apt/archives",
+    "var/lib/apt/lists",
     "usr/lib/*/gconv",
     "usr/lib/*/perl-base",
   ];

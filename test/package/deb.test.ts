@@ -161,6 +161,7 @@ describe("the Debian package", () => {
     writeFileSync(join(root, "etc/apt/apt.conf.d/yes"), 'APT::Get::Assume-Yes "true";\n');
     // Only importers need the recommended packages.
     writeFileSync(join(root, "etc/apt/apt.conf.d/minimal"), 'APT::Install-Recommends "false";\n');
+    await shell("apt-get update -qq; apt-get install -qq --download-only /root/smalti.deb");
     await shell(
       `${commandsOfManual()} cd /root; manual_install; useradd --create-home somebody`,
       alone,

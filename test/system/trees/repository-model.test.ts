@@ -264,6 +264,80 @@ describe("any sequence of edits", () => {
     }
   });
 
+  test("is refused, or lists only served files, also with rebuilt versions and parts of earlier states", async () => {
+    const random = new Prng(2);
+    const pick = <T>(all: readonly T[]): T => all[random.below(all.length)] ?? assert.fail();
+    const options = {
+      trust: open().trust,
+      signer: (await loadKeyFile(net().testnet.publisherKey)).signer,
+      onWarning: () => undefined,
+    };
+    const send = (one: update.TreeUpdate) => update.updateTree(sessionOf(options), one);
+    const part = (): string =>
+      pick([
+        "",
+        "/pool",
+        "/pool/deb",
+        "/dists",
+        "/dists/stable",
+        "/dists/testing",
+        "/npm",
+        "/npm/-",
+        "/npm/index.json",
+        "/files",
+        "/simple",
+        "/.removed",
+      ]);
+    const add = async (kind = pick(["deb", "deb", "npm", "py"] as const)): Promise<unknown> => {
+      const [file, bytes] = builders[kind](pick(versions.slice(1)), pick(["a", "b"]));
+      await put(at("any", file), bytes);
+      return update.addPackages([at("any", file)], "any", { ...options, suite: pick(suites) });
+    };
+    // Files of a format that is not in use would be ordinary files, which nothing checks.
+    const create = async (): Promise<void> => {
+      for (const kind of ["deb", "npm", "py"] as const) await add(kind);
+    };
+    const remove = async (path: string): Promise<void> => {
+      await send(update.removalUpdate([`any${path}`], { maxDelete: 1 }));
+      if (path === "") await create();
+    };
+    await create();
+    const heights = [(await stateOf("any")).height];
+    const copy = (path: string, flags: update.UpdateOptions) =>
+      send(
+        update.copyUpdate(`any@${pick(heights)}${path}/`, `any${path}/`, {
+          ...flags,
+          maxDelete: 1,
+        }),
+      );
+    const steps = [
+      add,
+      add,
+      add,
+      add,
+      () => update.promotePackages("any", { ...options, from: pick(suites), to: pick(suites) }),
+      () => remove(part()),
+      () => remove(""),
+      () => send(update.rollbackUpdate(`any${part()}`, `${pick(heights)}`, { maxDelete: 1 })),
+      () => send(update.rollbackUpdate(`any${part()}`, `${pick(heights)}`, { maxDelete: 1 })),
+      () => copy(part(), { delete: random.chance(0.5) }),
+    ];
+    for (let i = 0; i < draws(50, 250, 10_000); i++) {
+      await Promise.try(pick(steps)).catch((error) =>
+        assert.match(codeOf(error), /^(NOT_FOUND|USAGE|VERSION_EXISTS)$/, error),
+      );
+      const { height, listed } = await stateOf("any");
+      // Every index is still one that smalti reads back.
+      if (listed.length > 0)
+        assert.equal(
+          (await update.listPackages(open().client, "any")).length,
+          listed.length,
+          `step ${i}`,
+        );
+      heights.push(height);
+    }
+  });
+
   test("leaves the entries that a model has, and only served files in the indices", async () => {
     for (let seed = 1; seed <= draws(2, 6, 200); seed++) await walk(seed);
   });

@@ -73,7 +73,7 @@ async function chooseSigner(
   if (keys.size > 1)
     throw new CodedError(
       "UNSIGNABLE",
-      "several keys or subkeys have signed this archive, and smalti continues with one; once all users have that one, sign the archive with it alone, and adopt it then",
+      "several keys or subkeys have signed this archive, and a repository has only one; once all users have that one, sign the archive with it alone, and adopt it then",
     );
   for (const gpgSubkey of keys) edit.configure({ gpgSubkey });
 }
