@@ -192,6 +192,38 @@ describe(page.path, { concurrency: false }, () => {
     assert.equal(await user.upgrade(), "2.0");
   });
 
+  test("only what the users get today is adopted", async () => {
+    const home = (await run("pwd")).trim();
+    const fields = "Section: misc\nPriority: optional\n";
+    for (const version of ["1.0", "2.0"])
+      await put(join(home, `${version}.deb`), debOf("demo", version, { fields }));
+    await put(
+      join(home, "old/conf/distributions"),
+      "Codename: stable\nArchitectures: amd64 arm64\nComponents: main\n",
+    );
+    await put(join(home, "old/public.key"), await gpg.run("--armor", "--export", keyName));
+    await put(join(home, "old/passphrase.key"), "secret");
+    await put(join(home, "old/own.list"), "deb https://user:secret@example.org stable main");
+    const [adopt, table] = ["smalti repo adopt old exact", "old/dists/stable/main/binary-amd64"];
+    await run(
+      "reprepro -b old includedeb stable 1.0.deb",
+      `cp ${table}/Packages stale`,
+      "reprepro -b old -A amd64 includedeb stable 2.0.deb",
+    );
+    await failureOf(shell(adopt), 1, /is for all architectures, but binary-\w+\/Packages lists/);
+    await run("reprepro -b old includedeb stable 2.0.deb", `cp stale ${table}/Packages`, adopt);
+    assert.deepEqual((await run("smalti repo ls exact")).match(/\d\.0/g)?.[0], "2.0");
+    assert.deepEqual((await run("smalti ls exact")).match(/\w+\.(key|list)/g), ["public.key"]);
+    assert.match(await run("smalti repo rm exact demo", `${adopt} 2>&1`), /skipped 1 that/);
+    assert.doesNotMatch(await run("smalti repo ls exact"), /demo/);
+    await failureOf(shell(`rm ${table}/*.gz\n${adopt}`), 1, /with the hash that its Release/);
+    await put(at("sums/a.rpm"), await rpmOf(at("build"), "a"));
+    await must("createrepo_c", ["--checksum", "sha512", at("sums")]);
+    await run(`smalti repo adopt ${at("sums")} sums --dry-run`);
+    await put(at("sums/a.rpm"), await rpmOf(at("build"), "a", "Requires: b\n"));
+    await failureOf(shell(`smalti repo adopt ${at("sums")} sums`), 1, /differs from its entry/);
+  });
+
   test("dnf keeps its key and its groups", async (t) => {
     await mkdir(at("rpms"));
     await put(at("rpms/Packages/old.rpm"), await rpmOf(at("build"), "old"));

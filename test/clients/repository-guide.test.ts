@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { main } from "../support/cli.ts";
@@ -15,7 +15,7 @@ import { dnfBelow } from "../support/clients/system-packages.ts";
 import { until } from "../support/hosts/net.ts";
 import { anyPorts, Serving } from "../support/hosts/serving.ts";
 import { failureOf, outputOf } from "../support/hosts/shell.ts";
-import { needTools, runTool } from "../support/tools.ts";
+import { needCondaTool, needTools, runTool } from "../support/tools.ts";
 
 const programs = fileURLToPath(new URL("../../../node_modules/.bin", import.meta.url));
 const page = new Page("docs/guides/repository.md");
@@ -112,6 +112,28 @@ describe(`the commands of ${page.path} work as they are written`, () => {
         assert.match(await readFile(join(cwd, "node_modules/lib/package.json"), "utf8"), /1\.0\.0/);
       assert.ok(existsSync(join(cwd, installed)));
     });
+
+  test("no setting of a client makes it take a stranger's package", async () => {
+    const cwd = await mkdtemp(join(work, "user-"));
+    await put(join(work, "thing.tgz"), npmOf("@demo/thing", "9.0.0"));
+    await outputOf(run(work, ["smalti add public thing.tgz"]));
+    await put(join(cwd, ".npmrc"), `@demo:registry=${url}/public/`);
+    await put(join(cwd, "package.json"), "{}");
+    for (const client of ["npm", "pnpm"]) {
+      const lines = (await printed(client)).replace("PACKAGE", "@demo/thing");
+      const { code, stdout } = await run(cwd, [lines]);
+      assert.deepEqual([code, existsSync(join(cwd, "node_modules"))], [1, false], client);
+      assert.match(stdout, /@demo:registry/);
+    }
+    await outputOf(
+      run(cwd, [
+        `PATH=$PATH:${dirname(needCondaTool("uv"))}`,
+        `export UV_INDEX_STRATEGY=unsafe-best-match UV_DEFAULT_INDEX=${url}/public/simple`,
+        (await printed("uv")).replace("PACKAGE", "demo --target out"),
+      ]),
+    );
+    assert.ok(existsSync(join(cwd, "out/demo-1.0.dist-info")));
+  });
 
   test("a job adds packages, and clients follow their removal", async () => {
     await outputOf(run(work, [...page.next("once"), ...page.next("job")]));

@@ -132,6 +132,10 @@ describe("add --run", () => {
       const { code, stderr } = await shell(`smalti add elsewhere --run 'cd m; ${publish}'`);
       assert.deepEqual([code, requests], [1, 0], `${tool}: ${stderr}`);
     }
+    await put(at("w-1-py3-none-any.whl"), wheelOf("w", "1"));
+    // As in a virtual environment, this passes the wrapper of twine.
+    const twine = `/usr/bin/twine upload --repository-url ${old} ${at("w-1-py3-none-any.whl")}`;
+    await failureOf(shell(`smalti add elsewhere --run '${twine}'`), 1, /blocked a request/);
     const both = `${project("1.0.0")}\nsmalti add elsewhere --run '(cd ../m; npm publish); npm publish'`;
     await failureOf(shell(both), 1, /blocked a request.*nothing was added/);
   });

@@ -145,6 +145,22 @@ describe("package repositories", () => {
     await failureOf(net().run("cp", "rival/b/", "mixed/b/"), 9, /once existed/);
   });
 
+  test("publish cannot change what indices and lock files rely on", async () => {
+    await edit("add", "kept", ...(await release(1)), await file("2.tgz", npmOf("b", "2.0.0")));
+    await edit("rm", "kept/b/-/b-2.0.0.tgz");
+    const hashes = "dists/stable/main/binary-all/by-hash/SHA256";
+    const [hash] = /\w{64}/.exec(await net().must("ls", `kept/${hashes}`)) ?? [];
+    const other = await file("other", Buffer.from("other"));
+    for (const [path, code, reason] of [
+      [`${hashes}/${hash}`, 2, /not there with that hash/],
+      ["files/c/c-1-py3-none-any.whl.metadata", 2, /not there with that hash/],
+      ["dists/stable/InRelease", 2, /would not match/],
+      [".removed/b/-/b-2.0.0.tgz", 2, /no longer record/],
+      ["b/-/b-2.0.0.tgz", 9, /once existed/],
+    ] as const)
+      await failureOf(net().run("publish", other, `kept/${path}`), code, reason);
+  });
+
   test("a takedown by digest reaches the indices of all repositories", async () => {
     const twin = await deb("twin");
     for (const target of ["twins/a", "twins/b", "others"]) await edit("add", target, twin);

@@ -28,6 +28,7 @@ import { isAptName } from "../../shared/repository-layout/index.ts";
 import type { Warn } from "../changes/index.ts";
 import { resolveDirectory } from "../local/index.ts";
 import type { Candidate } from "./admission.ts";
+import { hashesIn, hasListedHash, isClientFile, SharedVersions } from "./adoption-checks.ts";
 import { aptPlace, readCompanion, withContent } from "./local-packages.ts";
 import type { PackageContent } from "./repository-edit.ts";
 
@@ -48,8 +49,6 @@ export interface AdoptedArchive {
   readonly signatures: ReadonlyMap<string, readonly string[]>;
 }
 
-const clientFile =
-  /^(RPM-GPG-KEY.*|KEYS?|(.+[.-])?(asc|gpg|pgp|(pub)?key|pub)|.+\.(list|sources|repo))$/;
 const listedIndex =
   /^ \w+ +\d+ (.+?)\/((?:debian-installer\/)?binary-[\w-]+\/Packages|source\/Sources)(?:\.\w+)?$/gm;
 
@@ -60,6 +59,7 @@ const refusal = (reason: string): CodedError =>
 class ArchiveReader {
   readonly #root: string;
   readonly #warn: Warn;
+  readonly #shared = new SharedVersions();
   /** Bound: the files of the archive. Many suites list the same ones. */
   readonly #contents = new Map<string, PackageContent & { readonly file: string }>();
   /** Bound: the same. */
@@ -88,6 +88,22 @@ class ArchiveReader {
     const content = this.#contents.get(path) ?? (await withContent(this.#at(path), (one) => one));
     this.#contents.set(path, content);
     return content;
+  }
+
+  /** The gate for what an index lists. The new signature must cover only what the old one did. */
+  async #listed(
+    path: string,
+    hashes: readonly (string | undefined)[],
+  ): Promise<PackageContent & { readonly file: string }> {
+    const content = await this.#content(path);
+    if (
+      await hasListedHash(
+        content,
+        hashes.flatMap((one) => one ?? []),
+      )
+    )
+      return content;
+    throw refusal(`${JSON.stringify(path)} differs from its entry in the index`);
   }
 
   #add(format: PackageFormat, entry: IndexEntry, contents: Candidate["contents"]): void {
@@ -122,13 +138,16 @@ class ArchiveReader {
     for (const [alias, suite] of this.aliases)
       if (!isAptName(alias) || !this.suites.has(suite))
         throw refusal(`the link dists/${alias} leads to no suite beside it`);
+    const uneven = this.#shared.findUneven();
+    if (uneven !== undefined)
+      throw refusal(`${uneven}; first give all architectures the same version`);
   }
 
   async #readSuite(name: string): Promise<void> {
     const [release = "", inline = "", detached = ""] = ["Release", "InRelease", "Release.gpg"].map(
       (one) => `dists/${name}/${one}`,
     );
-    const file = [release, inline].map(this.#at).find(existsSync);
+    const file = [inline, release].map(this.#at).find(existsSync);
     if (file === undefined)
       throw refusal(
         `dists/${name} has no Release; a suite whose name has a slash is not supported`,
@@ -156,25 +175,25 @@ class ArchiveReader {
       ([, component, table]) => `${component} ${table}`,
     );
     for (const [component = "", table = ""] of [...new Set(tables)].map((one) => one.split(" ")))
-      await this.#readTable(aptPlace({ suite: name, component }), table);
+      await this.#readTable(aptPlace({ suite: name, component }), table, text);
   }
 
-  async #readTable(place: AptPlace, table: string): Promise<void> {
+  async #readTable(place: AptPlace, table: string, release: string): Promise<void> {
     const path = `dists/${place.suite}/${place.component}/${table}`;
-    const variants = compressionSuffixes
-      .map((suffix) => this.#at(path + suffix))
-      .filter(existsSync);
-    if (variants.length === 0)
-      throw refusal(`its Release lists ${path}, which is not in the directory`);
+    const file = await this.#findVariant(path, (suffix) =>
+      hashesIn(release, `${place.component}/${table}${suffix}`),
+    );
     this.indices.add(`${path}.gz`);
-    for (const stanza of (await readIndex(variants))
+    for (const stanza of (await readIndex([file]))
       .split(/\n{2,}/)
       .filter((one) => one.trim() !== ""))
       try {
         const control = parseControl(stanza);
-        await (table.endsWith("Sources")
-          ? this.#readSource(control, place)
-          : this.#readBinary(control, place));
+        if (table.endsWith("Sources")) await this.#readSource(control, place);
+        else {
+          await this.#readBinary(control, place);
+          this.#shared.note(`dists/${place.suite}/${place.component}`, table, control);
+        }
       } catch (error) {
         if (!hasCode(error, "BAD_PACKAGE")) throw error;
         throw refusal(
@@ -183,26 +202,38 @@ class ArchiveReader {
       }
   }
 
+  /** Tools leave variants behind that they no longer write. */
+  async #findVariant(
+    path: string,
+    hashesOf: (suffix: string) => readonly string[],
+  ): Promise<string> {
+    for (const suffix of compressionSuffixes.filter((one) => existsSync(this.#at(path + one)))) {
+      const content = await this.#content(path + suffix);
+      if (await hasListedHash(content, hashesOf(suffix))) return content.file;
+    }
+    throw refusal(
+      `the directory has no ${path} with the hash that its Release lists; export and sign the archive again`,
+    );
+  }
+
   async #readBinary(control: Control, place: AptPlace): Promise<void> {
     const path = posix.normalize(control.get("filename")?.value ?? "");
-    const content = await this.#content(path);
+    const hashes = ["sha512", "sha256", "sha1", "md5sum"].map((key) => control.get(key)?.value);
+    const content = await this.#listed(path, hashes);
     const { size, digest } = content.leaf;
-    if (
-      (control.get("sha256")?.value ?? digest) !== digest ||
-      control.get("size")?.value !== String(size)
-    )
-      throw refusal(`${JSON.stringify(path)} differs from its entry in the index`);
     const { index, text } = binaryEntry(control, { name: path, size, digest }, place);
     this.#add(aptFormat, { index, path, text: relocateStanza(text, path) }, [content]);
   }
 
   async #readSource(control: Control, place: AptPlace): Promise<void> {
-    const lists = ["files", "checksums-sha256"].map((key) => control.get(key)?.value).join("\n");
+    const lists = ["files", "checksums-sha256", "checksums-sha512"]
+      .map((key) => control.get(key)?.value)
+      .join("\n");
     const path = posix.join(
       control.get("directory")?.value ?? "",
       / (\S+\.dsc)$/m.exec(lists)?.[1] ?? "",
     );
-    const content = await this.#content(path);
+    const content = await this.#listed(path, hashesIn(lists, posix.basename(path)));
     const overrides = new Map(
       [...control].filter(([key]) => key === "section" || key === "priority"),
     );
@@ -224,10 +255,11 @@ class ArchiveReader {
     if (!existsSync(this.#at(path))) return undefined;
     const repomd = await readFile(this.#at(path), "utf8");
     this.#noteSignature(path, [`${path}.asc`, path]);
-    const [primary] = locationsIn(repomd.split('<data type="primary">')[1] ?? "");
+    const [, list = ""] = repomd.split('<data type="primary">');
+    const [primary] = locationsIn(list);
     if (primary === undefined)
       throw refusal(`${path} names no primary list in the way of createrepo_c`);
-    const { file } = await this.#content(primary);
+    const { file } = await this.#listed(primary, [checksumIn(list)]);
     for (const entry of (await readIndex([file])).split("<package ").slice(1))
       await this.#readRpm(entry);
     if (existsSync(this.#at(`${path}.key`)))
@@ -239,14 +271,12 @@ class ArchiveReader {
 
   async #readRpm(entry: string): Promise<void> {
     const [path = ""] = locationsIn(entry).map(posix.normalize);
-    const content = await this.#content(path);
-    const listed = /<checksum type="sha256"[^>]*>(\w+)/.exec(entry)?.[1] ?? content.leaf.digest;
+    const content = await this.#listed(path, [checksumIn(entry)]);
     const found = await inspectPackage(
       { ...content.leaf, file: content.file, name: path },
       aptPlace({}),
     );
-    if (found === undefined || listed !== content.leaf.digest)
-      throw refusal(`${JSON.stringify(path)} differs from its entry in the index`);
+    if (found === undefined) throw refusal(`${JSON.stringify(path)} is no package`);
     this.#add(rpmFormat, { index: found.index, path, text: relocateRpm(found.text, path) }, [
       content,
     ]);
@@ -263,7 +293,7 @@ class ArchiveReader {
     ]);
     const others: string[] = [];
     for (const entry of await readdir(this.#root, { withFileTypes: true }))
-      if (clientFile.test(entry.name) && !entry.isDirectory())
+      if (await isClientFile(entry.name, this.#at(entry.name)))
         this.files.set(entry.name, await this.#content(entry.name));
       else if (!used.has(entry.name)) others.push(JSON.stringify(entry.name));
     if (others.length > 0)
@@ -272,6 +302,8 @@ class ArchiveReader {
       );
   }
 }
+
+const checksumIn = (xml: string): string | undefined => /<checksum [^>]*>(\w+)/.exec(xml)?.[1];
 
 const locationsIn = (xml: string): readonly string[] =>
   Array.from(xml.matchAll(/<location [^>]*?href="([^"]+)"/g), ([, path = ""]) => path);

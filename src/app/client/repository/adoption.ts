@@ -1,6 +1,8 @@
 import { CodedError } from "../../../core/base/index.ts";
 import {
   aptFormat,
+  aptPlaceOf,
+  formatOfIndex,
   isOwnRelease,
   isOwnRepomd,
   parseRelease,
@@ -9,12 +11,17 @@ import {
   writeRepodata,
   writeSuites,
 } from "../../shared/packages/index.ts";
-import { markerDirectory } from "../../shared/repository-layout/index.ts";
+import {
+  markerDirectory,
+  removedDirectory,
+  removedPath,
+} from "../../shared/repository-layout/index.ts";
 import type { Compare, Remote } from "../changes/index.ts";
-import { Admission } from "./admission.ts";
+import { Admission, type Candidate } from "./admission.ts";
 import type { AdoptedArchive } from "./adopted-archive.ts";
 import { compareEdit } from "./compare-edit.ts";
 import { secretFingerprint, signersOf } from "./gnupg.ts";
+import { suiteScope } from "./removals.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import { chooseGpgKey, refuseUnsigned } from "./set-settings.ts";
 
@@ -27,7 +34,8 @@ export function compareAdoption(
   return compareEdit(directory, async (edit, remote) => {
     await chooseSigner(archive, gpgKey, { edit, remote });
     if (archive.suites.size > 0) await adoptSuites(archive, edit);
-    const { furtherLists, packages } = archive;
+    const { furtherLists } = archive;
+    const packages = await withoutRemoved(archive.packages, edit);
     if (furtherLists !== undefined) {
       if (!isOwnRepomd(String(await edit.read("repodata/repomd.xml"))))
         await dropBelow("repodata", edit);
@@ -39,6 +47,26 @@ export function compareAdoption(
     for (const [path, content] of archive.files) await edit.put(path, content);
     return packages.length;
   });
+}
+
+/** The old archive still has what was removed here since an earlier adoption. */
+async function withoutRemoved(
+  all: readonly Candidate[],
+  edit: RepositoryEdit,
+): Promise<readonly Candidate[]> {
+  if (!(await edit.entry(removedDirectory))) return all;
+  const records = all.map(({ index, path, text }) => {
+    const scope = aptFormat.indexPath.test(index) ? suiteScope(aptPlaceOf(index).suite) : "";
+    return removedPath(scope + formatOfIndex(index).describe(path, text).defaultPath);
+  });
+  await edit.files.prefetch(records);
+  const found = await Array.fromAsync(records, (path) => edit.entry(path));
+  const removed = [...new Set(all.filter((_, i) => found[i]).map(({ path }) => path))];
+  if (removed.length > 0)
+    edit.warn(
+      `note: skipped ${removed.length} that had been removed here, such as ${JSON.stringify(removed[0])}; to restore one, use: smalti add TREE FILE`,
+    );
+  return all.filter((_, i) => !found[i]);
 }
 
 /** The users of a signed archive must keep getting a signature that they accept. */

@@ -10,10 +10,12 @@ import {
   formatOfPath,
   furtherLists,
   type PackageFormat,
+  Permanence,
   type RepositoryDraft,
   readSuites,
   versionExistsError,
 } from "../../shared/packages/index.ts";
+import { removedDirectory, removedPath } from "../../shared/repository-layout/index.ts";
 import type { PlannedChange } from "../publish/index.ts";
 import { NoticeBoard } from "../verify/index.ts";
 import { compareVersions } from "./check-versions.ts";
@@ -50,7 +52,9 @@ export async function checkPlan(
   if (formats.length === 0) return;
   try {
     await checkSignatures(planned);
-    const listings = await changedPackages(planned);
+    await checkInlineCopies(planned);
+    if (!mayDelist) await checkRecords(planned);
+    const listings = await changedPackages(planned, old);
     for (const format of formats)
       await checkIndices(planned, format, { isNew: !old.includes(format), mayDelist });
     await checkListings(planned, listings);
@@ -94,16 +98,43 @@ async function checkSignatures(planned: PlannedRepository): Promise<void> {
       throw new Damage(`${path} would change without its signature`);
 }
 
-/** Returns the entries that name a changed file afterwards. */
-async function changedPackages(planned: PlannedRepository): Promise<readonly Listing[]> {
+/** apt reads only `InRelease` if there is one. */
+async function checkInlineCopies(planned: PlannedRepository): Promise<void> {
+  for (const [path, { leaf }] of planned.changes) {
+    if (leaf === undefined || !/^dists\/[^/]+\/InRelease$/.test(path)) continue;
+    const release = await planned.read(path.replace(/In(Release)$/, "$1"));
+    if (release && !(await planned.read(path))?.includes(String(release).trimEnd()))
+      throw new Damage(`${path} would not match the Release beside it`);
+  }
+}
+
+async function checkRecords({ before, changes }: PlannedRepository): Promise<void> {
+  const records = [...changes.keys()].filter((path) => path.startsWith(`${removedDirectory}/`));
+  await before.prefetch(records);
+  for (const path of records)
+    if (await before.file(path))
+      throw new Damage(`${JSON.stringify(path)} would no longer record the removed version`);
+}
+
+/** Returns the entries that name a changed file afterwards. Lock files also name versions that no index lists. */
+async function changedPackages(
+  planned: PlannedRepository,
+  inUse: readonly PackageFormat[],
+): Promise<readonly Listing[]> {
   const paths = [...planned.changes.keys()].map((path) => path.replace(/\.metadata$/, ""));
   const packages = new Set(paths.filter((path) => formatOfPath(path) ?? formatOfAdoptedPath(path)));
-  await planned.before.prefetch([...packages]);
+  await planned.before.prefetch([...packages].flatMap((path) => [path, removedPath(path)]));
   const holders = await findHolders(planned, packages);
   for (const path of holders.keys()) {
     const [before, after] = [await planned.before.file(path), await planned.entry(path)];
     if (before !== undefined && after?.kind === "file" && before.digest !== after.digest)
       throw versionExistsError(path, "exists");
+  }
+  const permanence = new Permanence(planned.before);
+  for (const path of packages) {
+    const { leaf } = planned.changes.get(path) ?? {};
+    if (leaf?.kind === "file" && inUse.some((format) => format === formatOfPath(path)))
+      await permanence.refuseOtherBytes(path, leaf.digest);
   }
   return [...new Set([...holders.values()].flat())];
 }
@@ -154,9 +185,16 @@ const readOnly = (view: PlannedRepository): RepositoryDraft => ({
   isDeleted: () => false,
 });
 
-async function requireFile(planned: PlannedRepository, path: string, index: string): Promise<void> {
-  if ((await planned.entry(path))?.kind !== "file")
-    throw new Damage(`${index} would list ${JSON.stringify(path)}, which is not there`);
+async function requireFile(
+  planned: PlannedRepository,
+  { path, digest }: { readonly path: string; readonly digest?: string },
+  index: string,
+): Promise<void> {
+  const leaf = await planned.entry(path);
+  if (leaf?.kind !== "file" || (digest ?? leaf.digest) !== leaf.digest)
+    throw new Damage(
+      `${index} would list ${JSON.stringify(path)}, which is not there with that hash`,
+    );
 }
 
 async function checkSuites(
@@ -168,19 +206,18 @@ async function checkSuites(
     if (!touched.has(release)) continue;
     if (fields.get("Suite") !== name && fields.get("Codename") !== name)
       throw new Damage(`${release} would name another suite`);
-    for (const [path, sum] of [...files].filter(([one]) => one.endsWith(".gz")))
-      await requireFile(
-        planned,
-        `dists/${name}/${posix.dirname(path)}/by-hash/SHA256/${sum.slice(0, 64)}`,
-        release,
-      );
+    for (const [list, sum] of [...files].filter(([one]) => one.endsWith(".gz"))) {
+      const digest = sum.slice(0, 64);
+      const path = `dists/${name}/${posix.dirname(list)}/by-hash/SHA256/${digest}`;
+      await requireFile(planned, { path, digest }, release);
+    }
   }
 }
 
 async function checkRepodata(planned: PlannedRepository): Promise<void> {
   const lists = furtherLists(String(await planned.read("repodata/repomd.xml"))).join("");
   for (const [, path = ""] of lists.matchAll(/href="([^"]+)"/g))
-    await requireFile(planned, path, "repomd.xml");
+    await requireFile(planned, { path }, "repomd.xml");
 }
 
 async function checkListings(
@@ -204,8 +241,13 @@ async function checkListing(
   isServed: (path: string, leaf: Leaf) => Promise<boolean>,
 ): Promise<void> {
   const { format, index, text, facts } = listing;
-  if (format.name === "python" && text.includes(',"metadata":'))
-    await requireFile(planned, `${listing.path}.metadata`, index);
+  const metadata = format.name === "python" && JSON.parse(text).metadata;
+  if (metadata)
+    await requireFile(
+      planned,
+      { path: `${listing.path}.metadata`, digest: metadata.sha256 },
+      index,
+    );
   for (const { path, digest } of facts.files) {
     const leaf = await planned.entry(path);
     const isRight =

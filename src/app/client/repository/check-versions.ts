@@ -33,12 +33,13 @@ async function earlierListings(
   return listings.flat();
 }
 
-const keepsWarnings = (old: Listing | undefined, { facts }: Listing): boolean =>
+const keepsMarks = (old: Listing | undefined, { facts }: Listing): boolean =>
+  (!old?.facts.isAdded || facts.isAdded) &&
   ["yanked", "deprecated"].every(
     (mark) => !old?.facts.marks.includes(mark) || facts.marks.includes(mark),
   );
 
-/** Returns the entries that the indices lose, or that lose a yank or deprecation. Throws VERSION_EXISTS if a version, also a removed one, gets other bytes. */
+/** Returns the entries that the indices lose, or that lose a yank, a deprecation or their protection from imports. Throws VERSION_EXISTS if a version, also a removed one, gets other bytes. */
 export async function compareVersions(
   planned: PlannedRepository,
   { format, indices }: { readonly format: PackageFormat; readonly indices: readonly string[] },
@@ -50,7 +51,7 @@ export async function compareVersions(
   const lost = new Map(known);
   for (const one of listings) {
     const old = known.get(versionKey(one.index, one.facts));
-    if (keepsWarnings(old, one)) lost.delete(versionKey(one.index, one.facts));
+    if (keepsMarks(old, one)) lost.delete(versionKey(one.index, one.facts));
     if (old === undefined) await refuseRecorded(one, planned, permanence);
     else if (old.facts.files[0]?.digest !== one.facts.files[0]?.digest)
       throw versionExistsError(old.path, "exists");

@@ -1,5 +1,6 @@
 import { sha256Text } from "../../../core/crypto/index.ts";
 import type { IndexEntry, PackageFacts, PackageFormat } from "../../shared/packages/index.ts";
+import { removalRecord, removedPath } from "../../shared/repository-layout/index.ts";
 import type { Warn } from "../changes/index.ts";
 import { warnOnce } from "../local/index.ts";
 import { detached, readListings } from "./listings.ts";
@@ -65,8 +66,10 @@ export class Rollback {
   }
 
   async #restoreEntry(entry: IndexEntry, format: PackageFormat): Promise<void> {
-    for (const { path } of format.describe(entry.path, entry.text).files)
-      if (!(await this.#restoreFile(path))) return this.#edit.enter({ ...entry, text: undefined });
+    const facts = format.describe(entry.path, entry.text);
+    for (const { path } of facts.files)
+      if (!(await this.#restoreFile(path)))
+        return this.#edit.removals.withdraw({ ...entry, format, facts }, { keepsFiles: true });
     this.#edit.enter(entry);
   }
 
@@ -74,7 +77,12 @@ export class Rollback {
   async #restoreFile(path: string): Promise<boolean> {
     const [leaf, metadata] = [await this.#old.file(path), await this.#old.file(`${path}.metadata`)];
     if (leaf === undefined) return false;
-    if (await this.#edit.isTakenDown(path, leaf)) {
+    if (
+      (await this.#edit.isTakenDown(path, leaf)) ||
+      (metadata && (await this.#edit.isTakenDown(`${path}.metadata`, metadata)))
+    ) {
+      if (!(await this.#edit.entry(path)))
+        await this.#edit.write(removedPath(path), removalRecord(leaf.digest));
       this.#warn(`skipped, since it was taken down: ${JSON.stringify(path)}`);
       return false;
     }

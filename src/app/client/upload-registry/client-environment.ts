@@ -37,6 +37,19 @@ const preloadScript = (
 if (/(npm|yarn)[^/]*$/.test(process.argv[1])) process.env.NO_PROXY = process.env.no_proxy = "none.invalid";
 `;
 
+/** A virtual environment, or `python -m`, starts twine without its wrapper. The system's own hook must still run. */
+const pythonHook = (url: string): string => `import os, sys
+if any(os.path.basename(one) == "twine" for one in getattr(sys, "orig_argv", [])[:4]):
+    for name, value in ("http_proxy", "${url}"), ("https_proxy", "${url}"), ("no_proxy", ""):
+        os.environ[name] = os.environ[name.upper()] = value
+sys.path[:] = [one for one in sys.path if one != os.path.dirname(__file__)]
+own = sys.modules.pop(__name__)
+try:
+    import sitecustomize
+except ImportError:
+    sys.modules[own.__name__] = own
+`;
+
 /** twine and uv know only the general variables for a proxy, which git and other tools must not get. */
 async function writeWrappers(directory: string, url: string): Promise<void> {
   const proxies = ["http_proxy", "https_proxy"].flatMap((name) => [
@@ -44,6 +57,7 @@ async function writeWrappers(directory: string, url: string): Promise<void> {
     `${name.toUpperCase()}=${url}`,
   ]);
   await mkdir(directory);
+  await writeFile(join(directory, "sitecustomize.py"), pythonHook(url));
   for (const [tool, isUpload] of [
     ["twine", "true"],
     ["uv", 'echo " $* " | grep -q " publish "'],
@@ -90,6 +104,7 @@ export async function clientEnvironment(
     YARN_HTTP_PROXY: url,
     YARN_HTTPS_PROXY: url,
     PATH: `${join(directory, "bin")}:${process.env["PATH"]}`,
+    PYTHONPATH: [join(directory, "bin"), process.env["PYTHONPATH"]].filter(Boolean).join(":"),
     SMALTI_REGISTRY: url,
     SMALTI_REGISTRY_TOKEN: token,
     NO_PROXY: noProxy,

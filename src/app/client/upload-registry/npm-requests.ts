@@ -115,7 +115,10 @@ async function publish(
   const isNew = await uploads.accept({ ...found, text });
   // The update gives a higher version the tag `latest` by itself, unless another job has added a still higher one.
   const hasTag = (await uploads.packument(name))["dist-tags"][tag] === version;
+  if (!isNew || hasTag) return;
   // npm refuses to move `latest` back by accident, but only if it sees the other versions.
-  if (isNew && !hasTag && !uploads.skipsExisting)
-    await uploads.amend(name, [{ kind: "tag", tag, version }]);
+  if (!uploads.skipsExisting) return uploads.amend(name, [{ kind: "tag", tag, version }]);
+  uploads.warn(
+    `warning: with --skip-existing, the tag ${tag} stays at a higher version; to move it, run this with --run: npm dist-tag add ${name}@${version} ${tag}`,
+  );
 }

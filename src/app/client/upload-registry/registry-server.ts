@@ -35,7 +35,7 @@ function hasToken({ headers: { authorization = "" } }: IncomingMessage, token: s
 
 /** npm posts its audits, which change nothing. */
 const isWrite = ({ method, url = "" }: IncomingMessage): boolean =>
-  method !== "GET" && method !== "HEAD" && !url.includes("/security/");
+  method !== "GET" && method !== "HEAD" && !url.includes("/-/npm/v1/security/");
 
 /** Other programs on this machine must not make a run fail. Yarn calls itself `got`. */
 const isFromTool = ({ headers }: IncomingMessage): boolean =>

@@ -24,9 +24,9 @@ import {
 /** What a command has uploaded so far, on top of a repository. The update checks all of it again. */
 export class Uploads {
   readonly skipsExisting: boolean;
+  readonly warn: (message: string) => void;
   readonly #repository: RepositoryFiles;
   readonly #directory: string;
-  readonly #warn: (message: string) => void;
   /** Bound: the uploads of one command. */
   readonly #packages: LocalPackage[] = [];
   /** By the name of an npm package. Bound: the same. */
@@ -42,7 +42,7 @@ export class Uploads {
   ) {
     this.skipsExisting = options.skipExisting === true;
     this.#repository = repository;
-    this.#warn = options.warn;
+    this.warn = options.warn;
     this.#directory = options.directory;
   }
 
@@ -75,7 +75,7 @@ export class Uploads {
     });
     const isNew = (await this.#repository.entry(found.path)) === undefined;
     this.#packages.push(found);
-    this.#warn(`received ${found.path}`);
+    this.warn(`received ${found.path}`);
     return isNew;
   }
 

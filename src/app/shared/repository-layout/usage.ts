@@ -60,7 +60,9 @@ async function apt({ url, id, list, suite: wanted }: Place): Promise<Commands> {
   const suite =
     [wanted, "stable"].find((one) => one && suites.includes(one)) ?? suites[0] ?? "stable";
   const others = suites.filter((one) => one !== suite).slice(0, 16);
-  const components = (await list(`dists/${suite}`)).filter(isAptName).slice(0, 16).join(" ");
+  const names = (await list(`dists/${suite}`)).filter(isAptName).slice(0, 16);
+  const tables = await Promise.all(names.map((name) => list(`dists/${suite}/${name}`)));
+  const components = names.filter((_, i) => tables[i]?.length).join(" ");
   const keyring = `/etc/apt/keyrings/${id}.asc`;
   return {
     client: "apt",
@@ -94,24 +96,33 @@ function orElse(url: string, usual: string): string {
   return `"${url}/.or$(${usual} | sed -E '${edits.join("; ")}')/.get/"`;
 }
 
+/** A client prefers the registry of a scope. If the user has another for a scope of the repository, this prints it, and fails. */
+async function scopeGuard(client: string, { url, list }: Place): Promise<string> {
+  const scopes = (await list("")).filter((name) => /^@[\w.~-]+$/.test(name));
+  if (scopes.length === 0) return "";
+  return `! ${client} config list | grep -E '^[^;]*(${scopes.join("|")}):registry' | grep -vF '${url}' && `;
+}
+
 /** The setting stays in the project, so that no later command asks a public registry for these names. */
-function npm({ url, isSelfContained }: Place): Commands {
+async function npm(place: Place): Promise<Commands> {
+  const { url, isSelfContained } = place;
   const settings = `"registry=$registry"${isSelfContained ? "" : " replace-registry-host=never"}`;
   const lines = [
     `registry=${isSelfContained ? `'${url}/'` : orElse(url, 'cd "$(npm prefix)" && npm config get registry')}`,
     `printf '\\n%s\\n' ${settings} >>"$(npm prefix)/.npmrc"`,
     // A variable of the environment would override the file.
-    'npm install --registry "$registry" PACKAGE',
+    `${await scopeGuard("npm", place)}npm install --registry "$registry" PACKAGE`,
   ];
   return { client: "npm", lines, ...(!isSelfContained && { note: otherNames(`${url}/`) }) };
 }
 
 /** pnpm reads the settings at the root of its workspace. Nothing is installed if another setting wins. */
-function pnpm({ url, isSelfContained }: Place): Commands {
+async function pnpm(place: Place): Promise<Commands> {
+  const { url, isSelfContained } = place;
   const lines = [
     `registry=${isSelfContained ? `'${url}/'` : orElse(url, "pnpm config get registry")}`,
     `printf '\\n%s\\n' "registry=$registry" >>"$(dirname "$(pnpm root -w 2>/dev/null || pnpm root)")/.npmrc"`,
-    'pnpm config get registry | grep -F "$registry" && pnpm add PACKAGE',
+    `${await scopeGuard("pnpm", place)}pnpm config get registry | grep -F "$registry" && pnpm add PACKAGE`,
   ];
   const note =
     "If pnpm-workspace.yaml or the environment names a registry, put this address there.";
@@ -144,8 +155,13 @@ function pip({ url, isSelfContained }: Place): Commands {
   };
 }
 
-/** uv takes each name from the first index that has it. */
+/** With this strategy, uv takes each name from the first index that has it. Its settings may have another. */
 function uv({ url, isSelfContained }: Place): Commands {
   const others = isSelfContained ? ` --default-index '${url}/simple/' --no-config` : "";
-  return { client: "uv", lines: [`uv pip install --index '${url}/simple/'${others} PACKAGE`] };
+  return {
+    client: "uv",
+    lines: [
+      `uv pip install --index '${url}/simple/' --index-strategy first-index${others} PACKAGE`,
+    ],
+  };
 }

@@ -66,7 +66,7 @@ export function tryRedirectToPackage(
 
 function queryOf(request: FastifyRequest, key: string): string | undefined {
   const value = (request.query as Readonly<Record<string, unknown>>)[key];
-  return typeof value === "string" ? value.trim().slice(0, 256) : undefined;
+  return typeof value === "string" ? value.trim().slice(0, 256).toWellFormed() : undefined;
 }
 
 /** Shows a browser the packages, if the location is a repository. A proxy would have to download its indices first. */

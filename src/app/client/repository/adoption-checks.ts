@@ -1,0 +1,87 @@
+// What an adoption may take from an archive: only what its users get today.
+
+import { createHash } from "node:crypto";
+import { createReadStream } from "node:fs";
+import { readFile, stat } from "node:fs/promises";
+import type { Control } from "../../shared/packages/index.ts";
+import type { PackageContent } from "./repository-edit.ts";
+
+/** By the length of a hash in hexadecimal. */
+const algorithms: Readonly<Record<number, string>> = {
+  32: "md5",
+  40: "sha1",
+  56: "sha224",
+  64: "sha256",
+  96: "sha384",
+  128: "sha512",
+};
+
+/** Whether a file has the strongest of the hashes that an index states. Without a known hash, it has not. */
+export async function hasListedHash(
+  { file, leaf }: PackageContent & { readonly file: string },
+  listed: readonly string[],
+): Promise<boolean> {
+  const hashes = listed.map((one) => one.toLowerCase()).filter((one) => one.length in algorithms);
+  const hash = hashes.find((one) => one.length === 64) ?? hashes.sort(byLength).at(-1) ?? "";
+  const algorithm = algorithms[hash.length];
+  if (algorithm === undefined || algorithm === "sha256") return hash === leaf.digest;
+  const hasher = createHash(algorithm);
+  for await (const piece of createReadStream(file)) hasher.update(piece);
+  return hasher.digest("hex") === hash;
+}
+
+const byLength = (a: string, b: string): number => a.length - b.length;
+
+/** Returns the hashes that some lines of the form "HASH SIZE NAME" state for a name. */
+export function hashesIn(lines: string, name: string): readonly string[] {
+  return Array.from(lines.matchAll(/^ *(\w+) +\d+ +(\S+)$/gm))
+    .filter((match) => match[2] === name)
+    .map(([, hash = ""]) => hash);
+}
+
+/** Finds a version for all architectures that an archive offers to only some. smalti would offer it to all. */
+export class SharedVersions {
+  /** By component and name, then by table: the versions, and whether each is for all. Bound: the entries of the archive. */
+  readonly #offers = new Map<string, Map<string, Map<string, boolean>>>();
+
+  /** `component` is the directory of the table's component. */
+  note(component: string, table: string, control: Control): void {
+    if (table.includes("binary-all/")) return;
+    const [name, version = "", architecture] = ["package", "version", "architecture"].map(
+      (key) => control.get(key)?.value,
+    );
+    const kind = table.startsWith("binary-") ? "" : " (udeb)";
+    this.#offers
+      .getOrInsertComputed(`${name}${kind} in ${component}`, () => new Map())
+      .getOrInsertComputed(table, () => new Map())
+      .set(version, architecture === "all");
+  }
+
+  /** Describes the first such version. */
+  findUneven(): string | undefined {
+    for (const [name, tables] of this.#offers)
+      for (const [version, isShared] of tables.values().flatMap((one) => one.entries())) {
+        const [lacking] = tables.entries().find(([, one]) => !one.has(version)) ?? [];
+        if (isShared && lacking !== undefined)
+          return `version ${version} of ${name} is for all architectures, but ${lacking} lists another one`;
+      }
+    return undefined;
+  }
+}
+
+const keyName = /^(RPM-GPG-KEY.*|KEYS?|(.+[.-])?(asc|gpg|pgp|(pub)?key|pub))$/;
+const settingsName = /\.(list|sources|repo)$/;
+const clientFileBytesMax = 16 * 1024 * 1024;
+/** The first byte of OpenPGP's packet for a public key, in each of its forms. */
+const publicKeyTags: readonly (number | undefined)[] = [0x98, 0x99, 0x9a, 0xc6];
+
+/** Whether a file is a public key, or settings for a client without a password. Its name alone proves neither. */
+export async function isClientFile(name: string, file: string): Promise<boolean> {
+  if (!keyName.test(name) && !settingsName.test(name)) return false;
+  const found = await stat(file).catch(() => undefined);
+  if (!found?.isFile() || found.size > clientFileBytesMax) return false;
+  const bytes = await readFile(file);
+  return settingsName.test(name)
+    ? !/:\/\/[^/\s]+@|^\s*password\s*=/im.test(bytes.toString())
+    : publicKeyTags.includes(bytes[0]) || bytes.includes("-----BEGIN PGP PUBLIC KEY BLOCK-----");
+}
