@@ -229,7 +229,7 @@ await build({
     "state-writer": "dist/src/io/storage/state-writer.js",
     "check-process": "dist/src/app/host/publishing/check-process.js",
     "hash-file": "dist/src/app/client/local/hash-file.js",
-    "catalog-thread": "dist/src/app/shared/packages/catalog-thread.js",
+    "catalog-process": "dist/src/app/shared/packages/catalog-process.js",
     "inspect-thread": "dist/src/app/shared/packages/inspect-thread.js",
     "check-ledger": "dist/src/app/client/web-root/check-ledger.js",
     worker: "dist/sim/worker.js",

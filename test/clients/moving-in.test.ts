@@ -252,5 +252,7 @@ describe(page.path, { concurrency: false }, () => {
     await dnf("install", "new");
     assert.ok(existsSync(at("dnf/root/opt/old")));
     assert.match(await dnf("group", "list"), /Tools/);
+    const cut = `for f in ${at("rpms")}/repodata/*comps*; do echo > $f; done`;
+    await failureOf(shell(`${cut}\nsmalti repo adopt ${at("rpms")} cut`), 1, /differs from its/);
   });
 });

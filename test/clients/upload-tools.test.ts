@@ -132,6 +132,13 @@ describe("add --run", () => {
       const { code, stderr } = await shell(`smalti add elsewhere --run 'cd m; ${publish}'`);
       assert.deepEqual([code, requests], [1, 0], `${tool}: ${stderr}`);
     }
+    const direct = `printf '%s\\n' 'npmScopes: {s: {npmPublishRegistry: "${old}", npmAuthToken: x}}' 'networkSettings: {"127.0.0.1": {httpProxy: ""}}' > .yarnrc.yml`;
+    const yarn = `cd "$(mktemp -d)"; echo '{"name":"@s/y","version":"1.0.0"}' > package.json; ${direct}; node ${berry}`;
+    await failureOf(
+      shell(`${yarn}\nsmalti add elsewhere --run 'node ${berry} npm publish'`),
+      1,
+      /blocked a request/,
+    );
     await put(at("w-1-py3-none-any.whl"), wheelOf("w", "1"));
     // As in a virtual environment, this passes the wrapper of twine.
     const twine = `/usr/bin/twine upload --repository-url ${old} ${at("w-1-py3-none-any.whl")}`;

@@ -1,6 +1,7 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { before, describe, test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { put } from "../../support/clients/ecosystem.ts";
 import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
 import { useSoleWriter } from "../../support/hosts/sole-writer.ts";
@@ -44,6 +45,24 @@ describe("what a host adds to a repository", () => {
     assert.ok(first.includes(/[0-9A-F]{40}/.exec(stderr)?.[0] ?? assert.fail(stderr)));
     assert.deepEqual(namesOn(await page("?find=B59")), ["deb59"]);
     assert.ok(!(await page(`?find=${encodeURIComponent(markup)}`)).includes(markup));
+  });
+
+  test("an index that unpacks to more than the memory for it ends no host", async () => {
+    const entry = `Package: ${"a".repeat(20)}\nVersion: 1\nArchitecture: all\nFilename: pool/${"a".repeat(20)}.deb\nDescription: € ${"a".repeat(20)}\nX: ${"x".repeat(2 ** 26 - 999)}\n\n`;
+    const memberOf = (text: string): Buffer => {
+      const header = Buffer.from("1f8b08040000000000ff0800736d040000000000", "hex");
+      const member = Buffer.concat([header, gzipSync(text).subarray(10)]);
+      member.writeUInt32LE(member.length, 16);
+      return member;
+    };
+    await put(at("bomb/.smalti-packages/apt"), "");
+    await put(
+      at("bomb/dists/stable/main/binary-all/Packages.gz"),
+      Buffer.concat(Array(12).fill(memberOf(entry))),
+    );
+    await net().must("publish", at("bomb"), "bomb");
+    assert.deepEqual(namesOn(await (await get("bomb/", browser)).text()), []);
+    assert.match(await page(), /63 packages/);
   });
 
   test("a package has a page with its versions and its command", async () => {

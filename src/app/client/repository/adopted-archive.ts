@@ -265,7 +265,9 @@ class ArchiveReader {
     if (existsSync(this.#at(`${path}.key`)))
       this.files.set(`${path}.key`, await this.#content(`${path}.key`));
     const further = furtherLists(repomd);
-    for (const one of further.flatMap(locationsIn)) this.files.set(one, await this.#content(one));
+    for (const data of further)
+      for (const one of locationsIn(data))
+        this.files.set(one, await this.#listed(one, [checksumIn(data)]));
     return further;
   }
 

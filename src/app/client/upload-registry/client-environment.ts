@@ -30,11 +30,33 @@ async function refuseFixedRegistry(): Promise<void> {
     );
 }
 
-/** Debian's sh drops the variables of scopes, and many tools start through it. npm obeys `NO_PROXY` above all settings. */
-const preloadScript = (
-  scopes: object,
-): string => `Object.assign(process.env, ${JSON.stringify(scopes)});
-if (/(npm|yarn)[^/]*$/.test(process.argv[1])) process.env.NO_PROXY = process.env.no_proxy = "none.invalid";
+/**
+ * Debian's sh drops the variables of scopes, and many tools start through it. A project's files can override the proxy of
+ * npm and Yarn, so their sockets reach only the registry, which learns of each other attempt.
+ */
+const preloadScript = (scopes: object, port: string): string => `
+Object.assign(process.env, ${JSON.stringify(scopes)});
+const fs = require("node:fs");
+const [, main = ""] = process.argv;
+if ([main, fs.existsSync(main) && fs.realpathSync(main)].some((one) => /(npm|yarn)[^/]*$/.test(one))) {
+  process.env.NO_PROXY = process.env.no_proxy = "none.invalid";
+  const { Socket } = require("node:net");
+  const { connect } = Socket.prototype;
+  Socket.prototype.connect = function (...args) {
+    const [first, host] = args.flat();
+    const to = typeof first === "object" ? first : isNaN(first) ? { path: first } : { port: first, host };
+    const address = (typeof to.host === "string" ? to.host : "localhost") + ":" + to.port;
+    if (to.path || address === "127.0.0.1:${port}") return connect.apply(this, args);
+    this.connecting = true;
+    connect
+      .call(new Socket(), ${port}, "127.0.0.1")
+      .on("error", () => undefined)
+      .on("close", () => this.destroy(new Error("smalti blocked a connection to " + address)))
+      .resume()
+      .write("CONNECT " + address + " HTTP/1.1\\r\\n\\r\\n");
+    return this;
+  };
+}
 `;
 
 /** A virtual environment, or `python -m`, starts twine without its wrapper. The system's own hook must still run. */
@@ -83,7 +105,7 @@ export async function clientEnvironment(
   const scopes = configured.map((scope) => [`npm_config_${scope}:registry`, url]);
   const logins = ["@", ...configured].map((scope) => [scope, { authToken: token }]);
   const preload = join(directory, "preload.cjs");
-  await writeFile(preload, preloadScript(Object.fromEntries(scopes)));
+  await writeFile(preload, preloadScript(Object.fromEntries(scopes), new URL(url).port));
   await writeWrappers(join(directory, "bin"), url);
   const { no_proxy: lower, NO_PROXY: upper = lower } = process.env;
   const noProxy = [upper, "127.0.0.1"].filter(Boolean).join(",");

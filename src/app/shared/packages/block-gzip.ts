@@ -13,6 +13,8 @@ const header = Buffer.from("1f8b08040000000000ff0800736d0400", "hex");
 const block = { entries: 128, characters: 1 << 20 };
 const deflatedAtOnceMax = 4 * block.characters;
 const memberBytesMax = 64 * 1024 * 1024;
+/** No real entry is shorter than 16 characters. */
+const memberEntriesMax = block.characters / 16;
 /** A header, a length and a trailer. */
 const memberBytesMin = header.length + 12;
 
@@ -81,11 +83,9 @@ export class BlockGzip {
     const member = this.#old[i] ?? Buffer.alloc(0);
     const text = this.#inflate(member);
     this.#recent = [...this.#recent.slice(-1), { member, text }];
-    return text
-      .toString()
-      .split(end)
-      .slice(0, -1)
-      .map((entry) => entry + end);
+    const entries = text.toString().split(end, memberEntriesMax + 2);
+    if (entries.length > memberEntriesMax + 1) throw foreignIndexError(this.#path);
+    return entries.slice(0, -1).map((entry) => entry + end);
   }
 
   /** Yields all entries of the old version. */

@@ -16,7 +16,7 @@ export {
 } from "./apt-release.ts";
 export { relocateStanza } from "./apt-stanza.ts";
 export type { Catalog, CatalogRow } from "./catalog.ts";
-export { catalogInThread } from "./catalog-in-thread.ts";
+export { catalogInChild } from "./catalog-in-child.ts";
 export { type Control, parseControl } from "./deb-control.ts";
 export { binaryEntry } from "./deb-package.ts";
 export { inspectDsc } from "./deb-source.ts";

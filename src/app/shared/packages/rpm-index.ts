@@ -35,7 +35,7 @@ export const isOwnRepomd = (text: string): boolean =>
 export const furtherLists = (repomd: string): readonly string[] =>
   repomd
     .split(/(?=<data )/)
-    .filter((part) => /^<data type="(?!primary|filelists|other)/.test(part))
+    .filter((part) => /^<data type="(?!primary|filelists|other|prestodelta|deltainfo)/.test(part))
     .map((part) => `${part.slice(0, part.indexOf("</data>"))}</data>\n`);
 
 async function openLists(view: RepositoryView): Promise<Lists> {

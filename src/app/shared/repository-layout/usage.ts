@@ -63,12 +63,15 @@ async function apt({ url, id, list, suite: wanted }: Place): Promise<Commands> {
   const names = (await list(`dists/${suite}`)).filter(isAptName).slice(0, 16);
   const tables = await Promise.all(names.map((name) => list(`dists/${suite}/${name}`)));
   const components = names.filter((_, i) => tables[i]?.length).join(" ");
-  const keyring = `/etc/apt/keyrings/${id}.asc`;
+  // A user may want several suites, and each may have its own key.
+  const name = suite === "stable" ? id : `${id.slice(0, 150)}_${suite.replaceAll("+", "_")}`;
+  const keyring = `/etc/apt/keyrings/${name}.asc`;
   return {
     client: "apt",
     lines: [
-      `curl -fsSL --create-dirs -o ${keyring} '${url}/dists/${suite}/${keyFileName}'`,
-      `echo 'deb [signed-by=${keyring}] ${url} ${suite} ${components}' >/etc/apt/sources.list.d/${id}.list`,
+      // apt reads the key as an unprivileged user.
+      `install -d -m 755 /etc/apt/keyrings/ && curl -fsSL -o ${keyring} '${url}/dists/${suite}/${keyFileName}' && chmod 644 ${keyring}`,
+      `echo 'deb [signed-by=${keyring}] ${url} ${suite} ${components}' >/etc/apt/sources.list.d/${name}.list`,
       "apt-get update",
     ],
     signedIndex: `dists/${suite}/Release`,

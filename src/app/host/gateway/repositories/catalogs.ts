@@ -223,7 +223,7 @@ async function parse(
   const sources: { index: string; bytes: Buffer }[] = [];
   for (const { index, file } of files) sources.push({ index, bytes: await repository.read(file) });
   // Imported lazily: most hosts never need the formats of packages.
-  const { catalogInThread } = await import("../../../shared/packages/index.ts");
-  const catalogs = await catalogInThread(sources);
+  const { catalogInChild } = await import("../../../shared/packages/index.ts");
+  const catalogs = await catalogInChild(sources);
   return files.map((one, i) => [one, catalogs[i] ?? unreadable]);
 }
