@@ -147,6 +147,14 @@ describe("add --run", () => {
     await failureOf(shell(both), 1, /blocked a request.*nothing was added/);
   });
 
+  test("uploads that a command leaves in the background are added too", async () => {
+    const shell = await user();
+    const job = "mkfifo go; (read x < go; npm publish) & (echo > go) &";
+    await outputOf(shell(`${project("1.0.0")}\nsmalti add late --run '${job}'`));
+    assert.equal(await shown("late"), "1.0.0");
+    await failureOf(shell("smalti add late --run 'pnpm publish --no-proxy=a'"), 2, /remove that/);
+  });
+
   test("a job needs only a link and its key, and so does the library", async () => {
     const { trust } = open();
     await put(at("1.tgz"), npmOf("b", "1.0.0"));

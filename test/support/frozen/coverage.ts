@@ -41,7 +41,7 @@ function executedCode(bundle: string, functions: readonly Profiler.FunctionCover
 }
 
 /**
- * Removes the synthetic functions that initialize fields, whose ranges depend on the version of V8. In Node 20, one that
+ * Removes the synthetic functions that initialize fields, whose ranges depend on the version of V8. In some, one that
  * never ran hides the methods of its class. So such a class counts as one function that never ran.
  */
 function normalized(

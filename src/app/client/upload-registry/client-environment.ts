@@ -86,7 +86,7 @@ async function writeWrappers(directory: string, url: string): Promise<void> {
   ] as const) {
     const script = `#!/bin/sh
 PATH=$(echo "$PATH" | tr : '\\n' | grep -vxF ${shellQuote(directory)} | paste -sd: -)
-if ${isUpload}; then export ${proxies.join(" ")} no_proxy= NO_PROXY=; fi
+if ${isUpload}; then export ${proxies.join(" ")} no_proxy= NO_PROXY= UV_NO_CONFIG=1; fi
 exec ${tool} "$@"
 `;
     await writeFile(join(directory, tool), script, { mode: 0o700 });

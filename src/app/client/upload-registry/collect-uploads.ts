@@ -1,7 +1,7 @@
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, hasCode } from "../../../core/base/index.ts";
 import type { Additions, RepositoryFiles } from "../repository/index.ts";
 import { clientEnvironment } from "./client-environment.ts";
 import { startRegistry } from "./registry-server.ts";
@@ -25,17 +25,23 @@ export async function collectUploads(
   repository: RepositoryFiles,
   options: UploadOptions,
 ): Promise<Additions> {
+  const [option] = /--(no-?|https?-)?proxy\b/.exec(command) ?? [];
+  if (option !== undefined && /\bpnpm\b/.test(command))
+    throw new CodedError(
+      "USAGE",
+      `${option} would let pnpm reach another registry; remove that option`,
+    );
   const uploads = new Uploads(repository, options);
   const token = randomBytes(24).toString("hex");
   const registry = await startRegistry(uploads, token, options.warn);
   try {
     const env = await clientEnvironment({ url: registry.url, token }, options.directory);
     await runShell(command, env, options);
-    // A script may go on after an error.
-    if (registry.refusal() !== undefined) throw registry.refusal();
   } finally {
     await registry.close();
   }
+  // A script may go on after an error.
+  if (registry.refusal() !== undefined) throw registry.refusal();
   const { additions } = uploads;
   if (additions.packages.length + (additions.amendments?.size ?? 0) > 0 || options.skipExisting)
     return additions;
@@ -48,7 +54,7 @@ export async function collectUploads(
 async function runShell(
   command: string,
   env: NodeJS.ProcessEnv,
-  { sendsStdoutToStderr, signal }: UploadOptions,
+  { sendsStdoutToStderr, signal, warn }: UploadOptions,
 ): Promise<void> {
   const stdout = sendsStdoutToStderr === true ? process.stderr.fd : "inherit";
   signal?.throwIfAborted();
@@ -56,13 +62,27 @@ async function runShell(
     shell: true,
     detached: true,
     env,
-    stdio: ["inherit", stdout, "inherit"],
+    // The last pipe stays open until the jobs that the shell leaves in the background have ended.
+    stdio: ["inherit", stdout, "inherit", "pipe"],
   });
-  const endGroup = (): unknown => child.pid !== undefined && process.kill(-child.pid, "SIGTERM");
+  const endGroup = (): void => {
+    child.stdio[3]?.destroy();
+    try {
+      if (child.pid !== undefined) process.kill(-child.pid, "SIGTERM");
+    } catch (error) {
+      if (!hasCode(error, "ESRCH")) throw error;
+    }
+  };
+  let notice: NodeJS.Timeout | undefined;
+  child.once("exit", (code) => {
+    if (code !== 0) endGroup();
+    else notice = setTimeout(warn, 1000, "waiting for what the command left in the background");
+  });
   signal?.addEventListener("abort", endGroup);
-  const [code, killedBy] = await once(child, "exit").finally(() =>
-    signal?.removeEventListener("abort", endGroup),
-  );
+  const [code, killedBy] = await once(child, "close").finally(() => {
+    clearTimeout(notice);
+    signal?.removeEventListener("abort", endGroup);
+  });
   signal?.throwIfAborted();
   if (code !== 0)
     throw new CodedError(

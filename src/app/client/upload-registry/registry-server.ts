@@ -74,6 +74,7 @@ export async function startRegistry(
   await once(server.listen(0, "127.0.0.1"), "listening");
   const own = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   let refusal: unknown;
+  let writes = 0;
   const blocked = (host: string): CodedError => {
     const message = `blocked a request to ${JSON.stringify(host)}; if an option or a file of the project names that registry, remove the setting`;
     warn(message);
@@ -84,6 +85,8 @@ export async function startRegistry(
     const { host, pathname } = new URL((request.url ?? "").replace(/^\/+/, "/"), `http://${own}`);
     if (host !== own) throw blocked(host);
     const isTrusted = hasToken(request, token);
+    const weight = Number(isTrusted && isWrite(request));
+    writes += weight;
     try {
       return await dispatch(request, { pathname, isTrusted }, uploads);
     } catch (error) {
@@ -93,6 +96,8 @@ export async function startRegistry(
         refusal ??= error;
       }
       throw error;
+    } finally {
+      writes -= weight;
     }
   };
   server.on("request", (request, response) => {
@@ -113,6 +118,11 @@ export async function startRegistry(
     url: `http://${own}/`,
     refusal: () => refusal,
     close: async () => {
+      if (writes > 0)
+        refusal ??= new CodedError(
+          "COMMAND_FAILED",
+          "the command ended during an upload; make it wait for its uploads. Nothing was added",
+        );
       const closed = once(server.close(), "close");
       server.closeAllConnections();
       await closed;
