@@ -155,6 +155,28 @@ describe("add --run", () => {
     await failureOf(shell("smalti add late --run 'pnpm publish --no-proxy=a'"), 2, /remove that/);
   });
 
+  test("deprecations at the same time do not undo each other", async () => {
+    const shell = await user();
+    const versions = ["1.0.0", "2.0.0"];
+    for (const one of versions) await put(at(`both/${one}.tgz`), npmOf("b", one));
+    // Both commands read before either writes.
+    await put(
+      at("both.mjs"),
+      `const headers = { authorization: "Bearer " + process.env.SMALTI_REGISTRY_TOKEN };
+      const url = process.env.SMALTI_REGISTRY + "b";
+      const text = await (await fetch(url, { headers })).text();
+      for (const version of ${JSON.stringify(versions)}) {
+        const copy = JSON.parse(text);
+        copy.versions[version].deprecated = "bad";
+        await fetch(url, { headers, method: "PUT", body: JSON.stringify(copy) });
+      }`,
+    );
+    await outputOf(
+      shell(`smalti add both ${at("both")}/*\nsmalti add both --run 'node ${at("both.mjs")}'`),
+    );
+    assert.equal((await shown("both")).match(/deprecated/g)?.length, 2);
+  });
+
   test("a job needs only a link and its key, and so does the library", async () => {
     const { trust } = open();
     await put(at("1.tgz"), npmOf("b", "1.0.0"));

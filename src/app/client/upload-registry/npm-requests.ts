@@ -14,6 +14,7 @@ const packagePath = new RegExp(`^/(${packageName})$`);
 const tagsPath = new RegExp(`^/-/package/(${packageName})/dist-tags(?:/([^/]+))?$`);
 
 const documentSchema = v.object({
+  _rev: v.optional(v.string()),
   "dist-tags": v.optional(v.record(v.string(), v.string()), {}),
   versions: v.record(v.string(), v.object({ deprecated: v.optional(v.string(), "") })),
   _attachments: v.optional(v.record(v.string(), v.object({ data: v.string() })), {}),
@@ -77,28 +78,22 @@ function showPackage(name: string, request: IncomingMessage, uploads: Uploads): 
   // npm would fail before its upload if it saw that version.
   if (uploads.skipsExisting && request.headers["npm-command"] === "publish")
     throw new CodedError("NOT_FOUND", "existing versions are skipped");
-  return uploads.packument(name);
+  return uploads.serve(name);
 }
 
 async function putPackage(name: string, document: Document, uploads: Uploads): Promise<object> {
   const [, tarball] =
     Object.entries(document._attachments).find(([file]) => file.endsWith(".tgz")) ?? [];
-  if (tarball === undefined) await uploads.amend(name, await deprecations(name, document, uploads));
+  if (tarball === undefined) await uploads.amend(name, deprecations(document, uploads));
   else await publish(name, { ...document, tarball: Buffer.from(tarball.data, "base64") }, uploads);
   return { ok: true, success: true };
 }
 
-/** npm sends the whole packument back. */
-async function deprecations(
-  name: string,
-  { versions }: Document,
-  uploads: Uploads,
-): Promise<readonly NpmAmendment[]> {
-  const known = (await uploads.packument(name)).versions;
+/** npm sends the whole packument back. Only what it has changed counts, since another command may have run meanwhile. */
+function deprecations({ versions, _rev }: Document, uploads: Uploads): readonly NpmAmendment[] {
+  const read = uploads.deprecationsAt(_rev);
   return Object.entries(versions).flatMap(([version, { deprecated: message }]) =>
-    message === (known[version]?.["deprecated"] ?? "")
-      ? []
-      : { kind: "deprecate", version, message },
+    message === (read.get(version) ?? "") ? [] : { kind: "deprecate", version, message },
   );
 }
 
@@ -115,9 +110,10 @@ async function publish(
   const isNew = await uploads.accept({ ...found, text });
   // The update gives a higher version the tag `latest` by itself, unless another job has added a still higher one.
   const hasTag = (await uploads.packument(name))["dist-tags"][tag] === version;
-  if (!isNew || hasTag) return;
+  if (!isNew || (hasTag && tag === "latest")) return;
   // npm refuses to move `latest` back by accident, but only if it sees the other versions.
-  if (!uploads.skipsExisting) return uploads.amend(name, [{ kind: "tag", tag, version }]);
+  if (!uploads.skipsExisting || tag !== "latest")
+    return uploads.amend(name, [{ kind: "tag", tag, version }]);
   uploads.warn(
     `warning: with --skip-existing, the tag ${tag} stays at a higher version; to move it, run this with --run: npm dist-tag add ${name}@${version} ${tag}`,
   );

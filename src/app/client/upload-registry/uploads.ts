@@ -3,6 +3,7 @@ import { mkdtemp } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { CodedError, defined, hasCode } from "../../../core/base/index.ts";
+import { sha256Text } from "../../../core/crypto/index.ts";
 import type { Packument } from "../../shared/import/index.ts";
 import {
   amendNpm,
@@ -31,6 +32,8 @@ export class Uploads {
   readonly #packages: LocalPackage[] = [];
   /** By the name of an npm package. Bound: the same. */
   readonly #amendments = new Map<string, readonly NpmAmendment[]>();
+  /** The deprecations in each revision that was served. Bound: the changes of one command. */
+  readonly #served = new Map<string, ReadonlyMap<string, unknown>>();
 
   constructor(
     repository: RepositoryFiles,
@@ -74,7 +77,10 @@ export class Uploads {
       if (!this.skipsExisting || !hasCode(error, "VERSION_EXISTS")) throw error;
     });
     const isNew = (await this.#repository.entry(found.path)) === undefined;
-    this.#packages.push(found);
+    const isRepeated = this.#packages.some(
+      ({ path, contents }) => path === found.path && contents[0]?.leaf.digest === digest,
+    );
+    if (!isRepeated) this.#packages.push(found);
     this.warn(`received ${found.path}`);
     return isNew;
   }
@@ -88,6 +94,24 @@ export class Uploads {
   /** Throws NOT_FOUND. */
   async packument(name: string): Promise<Packument> {
     return JSON.parse(packumentText(name, [...(await this.#entries(name)).values()]));
+  }
+
+  /** Returns a packument for a client, with a revision that the client sends back. Throws NOT_FOUND. */
+  async serve(name: string): Promise<Packument & { readonly _rev: string }> {
+    const packument = await this.packument(name);
+    const messages = new Map(
+      Object.entries(packument.versions).map(([version, one]) => [version, one["deprecated"]]),
+    );
+    const revision = sha256Text(JSON.stringify([name, ...messages]));
+    this.#served.set(revision, messages);
+    return { ...packument, _rev: revision };
+  }
+
+  /** Returns the deprecation of each version, as a client has read it. Throws USAGE. */
+  deprecationsAt(revision: string | undefined): ReadonlyMap<string, unknown> {
+    const messages = this.#served.get(revision ?? "");
+    if (messages !== undefined) return messages;
+    throw new CodedError("USAGE", "the packument must have the _rev with which it was read");
   }
 
   async #entries(name: string): Promise<ReadonlyMap<string, string>> {

@@ -40,6 +40,7 @@ const catalogMax = {
   rowsPerName: 500,
   versionCharacters: 80,
   rowCharacters: 4096,
+  linkCharacters: 1024,
   names: 250_000,
   characters: 2 ** 26,
 };
@@ -86,6 +87,7 @@ function readCatalog(source: CatalogSource): Catalog {
   const byName = new Map<string, Row[]>();
   for (const [path, text] of entriesOf(format, source)) {
     const { name, version, architecture, summary, timeMs, marks } = format.describe(path, text);
+    if (encodeURIComponent(path.toWellFormed()).length > catalogMax.linkCharacters) continue;
     const row = {
       version: version.slice(0, catalogMax.versionCharacters),
       architecture,

@@ -150,9 +150,13 @@ export class Catalogs {
 
   /**
    * Builds a page from the cache. If that lacks something, the page waits for its tree's turn, and starts again. So a
-   * waiting page holds no catalog, and only one page at a time has catalogs outside the cache.
+   * waiting page holds no catalog, and only one page at a time has catalogs outside the cache. One whose visitor has
+   * left gives up its turn.
    */
-  async build<T>(tree: string, page: (reader: CatalogReader) => Promise<T>): Promise<T> {
+  async build<T>(
+    { tree, hasLeft }: { readonly tree: string; readonly hasLeft: () => boolean },
+    page: (reader: CatalogReader) => Promise<T>,
+  ): Promise<T | undefined> {
     const attempt = (isExclusive: boolean): Promise<T> =>
       page({
         isExclusive,
@@ -164,7 +168,7 @@ export class Catalogs {
     } catch (error) {
       if (!(error instanceof NotCached)) throw error;
     }
-    return this.#exclusive.run(tree, () => attempt(true));
+    return this.#exclusive.run(tree, async () => (hasLeft() ? undefined : attempt(true)));
   }
 
   async #overview(repository: ServedRepository, isExclusive: boolean): Promise<Overview> {

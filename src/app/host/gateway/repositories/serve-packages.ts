@@ -80,7 +80,8 @@ export async function tryServePackages(
   reply.header("vary", [reply.getHeader("vary"), "accept"].filter(Boolean).join(", "));
   if (!isFromBrowser(request) || queryOf(request, "files") !== undefined) return false;
   const name = queryOf(request, "package");
-  const page = await context.catalogs.build(location.tree, async (catalogs) => {
+  const visit = { tree: location.tree, hasLeft: (): boolean => request.raw.socket.destroyed };
+  const page = await context.catalogs.build(visit, async (catalogs) => {
     const pause = catalogs.isExclusive ? yieldIfDue : () => waitForFairShare(request);
     const source = { repository, catalogs, pause, overview: await catalogs.overview(repository) };
     await pause();
