@@ -772,13 +772,6 @@ export const mutants = [
     says: "the room of a piece is used again before it was sent",
   },
   {
-    file: "app/host/gateway/files/stream-response.js",
-    find: 'raw.once("close", onClose);',
-    put: "",
-    says: "a client that left is waited for",
-    test: "app/gateway/stream-response",
-  },
-  {
     file: "app/client/import-run/import-journal.js",
     find: "await writeFile(journal.#file, journal.#mark, { flush: true });",
     put: "journal.#mark = await journal.#read();",

@@ -94,6 +94,16 @@ describe("add --run", () => {
       );
     });
 
+  test("uv does not ask a former registry what to skip, also without its wrapper", async (t) => {
+    let requests = 0;
+    const old = await serveFor(t, (_, response) => response.end(`${++requests}`));
+    await put(at("former/uv.toml"), `publish-url = "${old}"\ncheck-url = "${old}/simple"\n`);
+    await put(at("former/dist/w-1-py3-none-any.whl"), wheelOf("w", "1"));
+    const publish = `cd ${at("former")}; ${needCondaTool("uv")} publish`;
+    await outputOf((await user())(`smalti add former --run '${publish}'`));
+    assert.deepEqual([await shown("former"), requests], ["1", 0]);
+  });
+
   test("nothing is added without the token, after a failure, or behind smalti's back", async () => {
     const shell = await user({ SMALTI_KEY: net().testnet.publisherKey });
     const add = (command: string, more = {}) =>

@@ -4,6 +4,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { CodedError, shellQuote } from "../../../core/base/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
+import { emptyIndex } from "./python-upload.ts";
 
 /** The job's key, and settings that would send an upload elsewhere. */
 const withheld =
@@ -145,6 +146,8 @@ export async function clientEnvironment(
     TWINE_USERNAME: "__token__",
     TWINE_PASSWORD: token,
     UV_PUBLISH_URL: url,
+    // uv would skip what the project's former registry has.
+    UV_PUBLISH_CHECK_URL: `${url}${emptyIndex.slice(1)}`,
     UV_PUBLISH_TOKEN: token,
   };
 }

@@ -43,12 +43,14 @@ export async function collectUploads(
   // A script may go on after an error.
   if (registry.refusal() !== undefined) throw registry.refusal();
   const { additions } = uploads;
-  if (additions.packages.length + (additions.amendments?.size ?? 0) > 0 || options.skipExisting)
-    return additions;
-  throw new CodedError(
-    "COMMAND_FAILED",
-    "the command has uploaded nothing; if it may have nothing new, add --skip-existing",
-  );
+  if (additions.packages.length + (additions.amendments?.size ?? 0) > 0) return additions;
+  if (!options.skipExisting)
+    throw new CodedError(
+      "COMMAND_FAILED",
+      "the command has uploaded nothing to smalti; if it may have nothing new, add --skip-existing",
+    );
+  options.warn("note: the command has uploaded nothing to smalti");
+  return additions;
 }
 
 async function runShell(

@@ -6,6 +6,9 @@ import { Busboy, type BusboyHeaders } from "@fastify/busboy";
 import { CodedError } from "../../../core/base/index.ts";
 import type { Uploads } from "./uploads.ts";
 
+/** The path of an index that has no project. uv asks it without a token. */
+export const emptyIndex = "/-/simple/";
+
 /** Accepts the file of a form. All metadata come from that file. Throws BAD_PACKAGE, VERSION_EXISTS. */
 export async function receivePython(request: IncomingMessage, uploads: Uploads): Promise<object> {
   const form = new Busboy({ headers: request.headers as BusboyHeaders, limits: { parts: 10_000 } });

@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { CodedError, codeOf, messageOf } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import { respondToNpm } from "./npm-requests.ts";
-import { receivePython } from "./python-upload.ts";
+import { emptyIndex, receivePython } from "./python-upload.ts";
 import type { Uploads } from "./uploads.ts";
 
 /** A registry that is listening. */
@@ -55,6 +55,7 @@ function dispatch(
   { pathname, isTrusted }: { readonly pathname: string; readonly isTrusted: boolean },
   uploads: Uploads,
 ): Promise<object> {
+  if (pathname.startsWith(emptyIndex)) throw new CodedError("NOT_FOUND", "no such project");
   if (!isTrusted)
     throw new CodedError(
       "NOT_PERMITTED",
