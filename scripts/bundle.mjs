@@ -211,7 +211,8 @@ await build({
   ...forNode,
   entryPoints: ["dist/src/cli/run-publish.js"],
 });
-await build({ ...forNode, entryPoints: ["dist/src/cli/run-add.js"] });
+for (const name of ["add", "repo"])
+  await build({ ...forNode, entryPoints: [`dist/src/cli/run-${name}.js`] });
 const reading = await build({
   ...forNode,
   entryPoints: ["dist/src/cli/run-reading.js"],

@@ -48,5 +48,6 @@ function loadRunner([first = ""]: readonly string[]): Promise<typeof import("./r
   if (["ls", "cat", "get"].includes(first)) return import("./run-reading.ts");
   if (first === "publish") return import("./run-publish.ts");
   if (first === "add") return import("./run-add.ts");
+  if (first === "repo") return import("./run-repo.ts");
   return import("./run.ts");
 }
