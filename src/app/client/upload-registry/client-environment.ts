@@ -52,7 +52,7 @@ if ([main, fs.existsSync(main) && fs.realpathSync(main)].some((one) => /(npm|yar
     connect
       .call(new Socket(), ${port}, "127.0.0.1")
       .on("error", () => undefined)
-      .on("close", () => this.destroy(new Error("smalti blocked a connection to " + address)))
+      .on("close", () => this.destroy())
       .resume()
       .write("CONNECT " + address + " HTTP/1.1\\r\\n\\r\\n");
     return this;

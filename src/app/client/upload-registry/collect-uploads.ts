@@ -1,6 +1,7 @@
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
+import { isatty } from "node:tty";
 import { CodedError, hasCode } from "../../../core/base/index.ts";
 import type { Additions, RepositoryFiles } from "../repository/index.ts";
 import { clientEnvironment } from "./client-environment.ts";
@@ -25,7 +26,7 @@ export async function collectUploads(
   repository: RepositoryFiles,
   options: UploadOptions,
 ): Promise<Additions> {
-  const [option] = /--(no-?|https?-)?proxy\b/.exec(command) ?? [];
+  const [option] = /--(config\.)?(no|https?)?[-_]?proxy\b/i.exec(command) ?? [];
   if (option !== undefined && /\bpnpm\b/.test(command))
     throw new CodedError(
       "USAGE",
@@ -60,9 +61,11 @@ async function runShell(
 ): Promise<void> {
   const stdout = sendsStdoutToStderr === true ? process.stderr.fd : "inherit";
   signal?.throwIfAborted();
+  // A new session could not prompt for a password. A terminal itself signals all its processes.
+  const detached = !isatty(0);
   const child = spawn(command, {
     shell: true,
-    detached: true,
+    detached,
     env,
     // The last pipe stays open until the jobs that the shell leaves in the background have ended.
     stdio: ["inherit", stdout, "inherit", "pipe"],
@@ -70,7 +73,8 @@ async function runShell(
   const endGroup = (): void => {
     child.stdio[3]?.destroy();
     try {
-      if (child.pid !== undefined) process.kill(-child.pid, "SIGTERM");
+      if (child.pid !== undefined && (detached || child.exitCode === null))
+        process.kill(detached ? -child.pid : child.pid, "SIGTERM");
     } catch (error) {
       if (!hasCode(error, "ESRCH")) throw error;
     }
