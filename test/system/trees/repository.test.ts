@@ -58,6 +58,14 @@ describe("package repositories", () => {
     await failureOf(net().run("rm", "life/sub/dists/stable/Release"), 2, /part of an index/);
   });
 
+  test("a wheel that pip cannot install is added as in 0.4.0, with a warning", async () => {
+    const bytes = wheelOf("w", "1").toString("latin1").replaceAll("/WHEEL", "/OTHER");
+    const wheel = await file("w-1-py3-none-any.whl", Buffer.from(bytes, "latin1"));
+    const { code, stderr } = await net().run("add", "flawed", wheel);
+    assert.equal(code, 0, stderr);
+    assert.match(stderr, /warning: clients cannot install/);
+  });
+
   test("parallel jobs lose no package", async () => {
     const names = ["j0", "j1", "j2", "j3"];
     await Promise.all(names.map(async (name) => edit("add", "jobs", await deb(name))));

@@ -21,6 +21,8 @@ export interface Candidate extends IndexEntry {
   /** The content of its files, in the order of its entry. The repository must have those that are left out. */
   readonly contents: readonly (PackageContent | undefined)[];
   readonly metadata?: Uint8Array | undefined;
+  /** Why clients cannot install it. */
+  readonly flaw?: string;
   /** Whether it keeps its path, as in an adoption or a promotion. */
   readonly isPlaced?: boolean;
 }
@@ -135,6 +137,8 @@ export class Admission {
         );
     await this.#edit.add(...additions);
     const { index, path, text } = entry;
+    if (candidate.flaw !== undefined)
+      this.#edit.warn(`warning: clients cannot install ${JSON.stringify(path)}: ${candidate.flaw}`);
     if (!candidate.isPlaced) this.#noteOtherComponent(index, facts);
     this.#members.set(versionKey(index, facts), { ...entry, digest });
     if (formatOfIndex(index).merge === undefined) this.#edit.enter(entry);

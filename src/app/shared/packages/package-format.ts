@@ -30,6 +30,8 @@ export interface IndexEntry {
 export interface InspectedPackage extends IndexEntry {
   /** The content of `PATH.metadata`, deflated, so that it takes no more memory than its package has bytes. */
   readonly metadata?: Uint8Array;
+  /** Why clients cannot install it, although earlier releases of smalti accepted it. */
+  readonly flaw?: string;
 }
 
 /** What an index says about a package. */

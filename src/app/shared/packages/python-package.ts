@@ -80,8 +80,6 @@ export async function inspectPython(file: PackageFile): Promise<InspectedPackage
   demand(isNamed, `its file name must name ${name} ${version}, as its metadata does`);
   const isDescription = (path: string): boolean =>
     /^[^/]+\.dist-info\/WHEEL$/.test(path) && normaliseName(path).startsWith(`${name}-`);
-  // pip would fail on it, and not try an older version.
-  demand(!isWheel || names.some(isDescription), `it has no .dist-info/WHEEL of ${name}`);
   const text = pythonEntry({
     filename,
     hashes: { sha256: file.digest },
@@ -95,5 +93,6 @@ export async function inspectPython(file: PackageFile): Promise<InspectedPackage
     index: `simple/${name}/index.json`,
     text,
     ...(isWheel && { metadata: Buffer.from(deflateRawSync(metadata)) }),
+    ...(isWheel && !names.some(isDescription) && { flaw: "it has no .dist-info/WHEEL" }),
   };
 }
