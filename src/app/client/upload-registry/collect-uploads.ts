@@ -48,9 +48,9 @@ export async function collectUploads(
   if (!options.skipExisting)
     throw new CodedError(
       "COMMAND_FAILED",
-      "the command has uploaded nothing to smalti; if it may have nothing new, add --skip-existing",
+      "the command has uploaded nothing to the temporary registry; if it may have nothing new, add --skip-existing",
     );
-  options.warn("note: the command has uploaded nothing to smalti");
+  options.warn("note: the command has uploaded nothing to the temporary registry");
   return additions;
 }
 
