@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
+import { unlessAbsent } from "../../../io/files/index.ts";
 import type { Control } from "../../shared/packages/index.ts";
 import type { PackageContent } from "./repository-edit.ts";
 
@@ -78,7 +79,7 @@ const publicKeyTags: readonly (number | undefined)[] = [0x98, 0x99, 0x9a, 0xc6];
 /** Whether a file is a public key, or settings for a client without a password. Its name alone proves neither. */
 export async function isClientFile(name: string, file: string): Promise<boolean> {
   if (!keyName.test(name) && !settingsName.test(name)) return false;
-  const found = await stat(file).catch(() => undefined);
+  const found = await unlessAbsent(file, (path) => stat(path));
   if (!found?.isFile() || found.size > clientFileBytesMax) return false;
   const bytes = await readFile(file);
   return settingsName.test(name)
