@@ -45,7 +45,7 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
     const options = { cwd, env, encoding: "utf8", maxBuffer: 1 << 26, timeout: 900_000 } as const;
     const { status, stdout, stderr } = spawnSync(command, args, options);
     assert.equal(status, 0, `${command} ${args.join(" ")}: ${stdout}${stderr}`);
-    assert.doesNotMatch(stderr, /warn/i, "npm warns nobody");
+    assert.doesNotMatch(stderr, /warn/i, `${command} ${args.join(" ")} warns: ${stderr}`);
     return stdout;
   }
   const works = /Every step worked/;
