@@ -1,6 +1,12 @@
 // Bugs in package repositories.
 export const repositoryMutants = [
   {
+    file: "app/host/repository-guard/repository-guard.js",
+    find: "ancestors.length = firstOther;",
+    put: ";",
+    says: "a repository: an old client's change is judged by the directories of the one before",
+  },
+  {
     file: "app/shared/packages/permanence.js",
     find: "throw versionExistsError(other.path, other.how);",
     put: ";",

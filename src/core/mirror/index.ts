@@ -30,6 +30,7 @@ export {
   isReleased,
   neverMs,
   newEmbargo,
+  readTerms,
   releasedMark,
   rescheduleTerms,
 } from "./embargo/embargo-terms.ts";

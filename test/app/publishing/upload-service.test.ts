@@ -58,6 +58,7 @@ test("an update submitted while the epoch ends is refused; later it is ordered o
     writer,
     lists: new ChangeLists(blobs),
     takedowns: noTakedowns,
+    repositories: { updateRefusal: async () => undefined },
     renewLease: () => undefined,
     currentFiles: () => () => undefined,
     budget: () => initialState(network),
@@ -90,6 +91,7 @@ test("the content of an update in the order is taken, although a new update woul
     writer,
     lists: new ChangeLists(blobs),
     takedowns: noTakedowns,
+    repositories: { updateRefusal: async () => undefined },
     renewLease: () => undefined,
     currentFiles: () => () => undefined,
     budget: () => initialState(network),
@@ -116,6 +118,7 @@ test("an abandoned upload gives up its content only when space is short", async 
     writer: { state, hasOutcome: () => false } as unknown as UploadWriter,
     lists: new ChangeLists(blobs),
     takedowns: noTakedowns,
+    repositories: { updateRefusal: async () => undefined },
     renewLease: () => undefined,
     currentFiles: () => () => undefined,
     budget: () => initialState(network),
@@ -154,6 +157,7 @@ test("a record alone neither reserves nor leases the blob that it names as its c
     writer: { state, hasOutcome: () => false },
     lists: new ChangeLists(blobs),
     takedowns: noTakedowns,
+    repositories: { updateRefusal: async () => undefined },
     renewLease: () => leases++,
   };
   const service = new UploadService(verifier, () => deps as never);
@@ -207,6 +211,7 @@ test("a change list is checked and stored once, however often it is sent or its 
     lists: new ChangeLists(blobs),
     budget: () => state,
     takedowns: noTakedowns,
+    repositories: { updateRefusal: async () => undefined },
     renewLease: () => undefined,
   };
   const service = new UploadService(verifier, () => deps as never);

@@ -1,5 +1,6 @@
 // Tier: ci
 import assert from "node:assert/strict";
+import { hash } from "node:crypto";
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -281,9 +282,32 @@ test("a repository of 0.4.0 keeps working, and its jobs cannot damage what is ne
   await old("add", "repo", deb);
   for (const one of others) await assert.rejects(old("add", "repo", one), /FOREIGN_INDEX/);
   assert.doesNotMatch(await net.must("cat", "repo/dists/stable/Release"), /^(Origin|Label):/m);
-  await net.must("add", "new", deb);
-  await assert.rejects(old("add", "new", await file("4.deb", debOf("aa", "4"))), /FOREIGN_INDEX/);
   assert.equal(JSON.parse(await net.must("repo", "ls", "repo", "-o", "json")).packages.length, 7);
+
+  const [wheel = "", tarball = ""] = [others[1], others[0]];
+  await net.must("add", "new/sub", wheel, tarball);
+  await net.must("repo", "yank", "repo", "c==2");
+  const source = await mkdtemp(join(net.directory, "tree-"));
+  await writeFile(join(source, "notes"), "text");
+  const listed = () => Promise.all(["repo", "new/sub"].map((one) => net.must("repo", "ls", one)));
+  const before = await listed();
+  const tomorrow = new Date(Date.now() + 86_400_000).toISOString();
+  for (const args of [
+    ["add", "new/sub", deb],
+    ["add", "repo", await file("4.deb", debOf("aa", "4"))],
+    ["publish", source, "new", "--delete", "--max-delete", "100%"],
+    ["publish", source, "new", "--embargo", tomorrow],
+    ["cp", "repo/dists/stable", "repo/dists/other"],
+    ["rm", "new/sub", "--max-delete", "100%"],
+    ["takedown", hash("sha256", await readFile(wheel)), "--reason", "malware"],
+    ["takedown", "repo/pool/aa/aa_1_all.deb", "--reason", "malware"],
+  ])
+    await assert.rejects(old(...args), /0\.5\.0 or later \[CLIENT_TOO_OLD/, args.join(" "));
+  assert.deepEqual(await listed(), before);
+  assert.deepEqual(JSON.parse(await net.must("takedown", "ls", "-o", "json")).notices, []);
+
+  await old("publish", source, "new/sub");
+  await old("takedown", "new/sub/notes", "--reason", "a file beside the packages");
 });
 
 describe("a living network of release c91f04a4", () => {

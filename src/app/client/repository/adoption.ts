@@ -19,7 +19,7 @@ import {
 import type { Compare, Remote } from "../changes/index.ts";
 import { Admission, type Candidate } from "./admission.ts";
 import type { AdoptedArchive } from "./adopted-archive.ts";
-import { compareEdit } from "./compare-edit.ts";
+import { compareGuardedEdit } from "./compare-edit.ts";
 import { secretFingerprint, signersOf } from "./gnupg.ts";
 import { suiteScope } from "./removals.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
@@ -31,7 +31,7 @@ export function compareAdoption(
   directory: string,
   gpgKey: string | false | undefined,
 ): Compare {
-  return compareEdit(directory, async (edit, remote) => {
+  return compareGuardedEdit(directory, async (edit, remote) => {
     await chooseSigner(archive, gpgKey, { edit, remote });
     if (archive.suites.size > 0) await adoptSuites(archive, edit);
     const { furtherLists } = archive;

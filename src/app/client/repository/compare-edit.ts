@@ -30,6 +30,13 @@ export function compareEdit(
   });
 }
 
+/** Like {@link compareEdit}, for the edits whose results a job of 0.4.0 would undo. */
+export const compareGuardedEdit: typeof compareEdit = (directory, change) =>
+  compareEdit(directory, (edit, ...rest) => {
+    edit.guard(true);
+    return change(edit, ...rest);
+  });
+
 /** An index that has a signature needs no request for the rules. */
 export async function noteIfUnsigned(edit: RepositoryEdit, remote: Remote): Promise<void> {
   const paths: string[] = [];

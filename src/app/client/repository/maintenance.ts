@@ -6,7 +6,7 @@ import { aptPlaceOf, isAddedName, withYank } from "../../shared/packages/index.t
 import { newestOf } from "../../shared/repository-layout/index.ts";
 import type { Compare, Warn } from "../changes/index.ts";
 import { Admission } from "./admission.ts";
-import { compareEdit } from "./compare-edit.ts";
+import { compareGuardedEdit } from "./compare-edit.ts";
 import type { Listing } from "./listings.ts";
 import { aptPlace } from "./local-packages.ts";
 import { hasVersion, type PackageSelection, selectListings } from "./package-selection.ts";
@@ -38,7 +38,7 @@ export function comparePromotion(
   { from, to, packages = [], component }: Promotion,
 ): Compare {
   aptPlace({ suite: to, component });
-  return compareEdit(directory, async (edit) => {
+  return compareGuardedEdit(directory, async (edit) => {
     const named = packages.filter(hasVersion);
     const others = packages.filter((one) => !named.includes(one));
     const select = (some: readonly string[]): Promise<readonly Listing[]> =>
@@ -64,7 +64,7 @@ export function comparePromotion(
 export function comparePackageRemoval(directory: string, selection: PackageSelection): Compare {
   if ((selection.packages ?? []).length === 0)
     throw new CodedError("USAGE", "name at least one package");
-  return compareEdit(directory, async (edit) => {
+  return compareGuardedEdit(directory, async (edit) => {
     for (const one of await selectListings(edit.files, selection)) edit.removals.withdraw(one);
     return undefined;
   });
@@ -108,7 +108,7 @@ export function comparePruning(
       "USAGE",
       "pruning takes names without versions; to remove a version, use: smalti repo rm TREE NAME=VERSION",
     );
-  return compareEdit(directory, async (edit, { warn }, { dryRun }) => {
+  return compareGuardedEdit(directory, async (edit, { warn }, { dryRun }) => {
     const listings = await selectListings(edit.files, selection);
     // Each stream of a module needs its own versions.
     const hasModules = String(await edit.read("repodata/repomd.xml")).includes(
@@ -153,7 +153,7 @@ export function compareYank(directory: string, { release, reason, undo }: Yank):
       "USAGE",
       "a yank takes NAME==VERSION, and a reason of one line with at most 1000 characters",
     );
-  return compareEdit(directory, async (edit) => {
+  return compareGuardedEdit(directory, async (edit) => {
     const all = await selectListings(edit.files, { packages: [release] });
     const files = all.filter(({ format }) => format.name === "python");
     if (files.length === 0)

@@ -10,7 +10,7 @@ import {
 import { removedDirectory } from "../../shared/repository-layout/index.ts";
 import type { Compare, Warn } from "../changes/index.ts";
 import { compareDirectory } from "../changes/index.ts";
-import type { OrderedDifference } from "../publish/index.ts";
+import { fetchProtocol, type OrderedDifference } from "../publish/index.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type PackageContent, RepositoryEdit } from "./repository-edit.ts";
 
@@ -22,6 +22,9 @@ export interface FetchedPackages {
   readonly isKeeping: boolean;
 }
 
+/** The first protocol version that no writer of 0.4.0 runs. */
+const witnessedSettingsSince = 6;
+
 interface Merge {
   readonly edit: RepositoryEdit;
   readonly isKeeping: boolean;
@@ -32,7 +35,10 @@ interface Merge {
 }
 
 /** Adds the fetched versions to a repository, and follows the registry's withdrawals. It deletes no package. */
-export function compareImport({ directory, packages, isKeeping }: FetchedPackages): Compare {
+export function compareImport(
+  { directory, packages, isKeeping }: FetchedPackages,
+  { isWitnessed }: { readonly isWitnessed: boolean },
+): Compare {
   return ChangeSet.comparing(async (changes, remote, options) => {
     const differences: OrderedDifference[] = [];
     const { close, localFile, treeRoot } = await compareDirectory(
@@ -42,6 +48,12 @@ export function compareImport({ directory, packages, isKeeping }: FetchedPackage
     );
     close?.();
     const edit = await RepositoryEdit.open(remote, "", changes);
+    // Writers of 0.4.0 would not witness a settings file.
+    if (
+      isWitnessed &&
+      (await fetchProtocol(remote.trust, remote.writers())) < witnessedSettingsSince
+    )
+      edit.guard(false);
     const staged = new Map(
       differences.flatMap(({ path, after }) => (after ? [[path, after]] : [])),
     );

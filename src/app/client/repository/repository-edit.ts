@@ -72,6 +72,7 @@ export class RepositoryEdit implements RepositoryDraft {
   readonly #overwritten = new Set<string>();
   #settings: RepositorySettings = {};
   #newSettings: RepositorySettings | undefined;
+  #isGuarded: boolean | undefined;
   #takedowns: Promise<TakedownLookup | undefined> | undefined;
   #isGranted: Promise<(path: string) => boolean> | undefined;
 
@@ -219,6 +220,7 @@ export class RepositoryEdit implements RepositoryDraft {
   async markFormat({ name }: PackageFormat): Promise<void> {
     const marker = `${markerDirectory}/${name}`;
     if (this.#changes.has(this.files.inTree(marker)) || (await this.files.entry(marker))) return;
+    if (!(await this.files.entry(markerDirectory))) this.#isGuarded ??= true;
     await this.write(marker, new Uint8Array(0));
     if (name !== "apt") return;
     const { origin = this.#remote.trust.network.genesis.name, label = this.files.address } = {
@@ -237,6 +239,14 @@ export class RepositoryEdit implements RepositoryDraft {
     if (!(await this.#mayWrite(marker))) return;
     await this.write(marker, new Uint8Array(0));
     this.#changes.relyOn(this.files.inTree(marker));
+  }
+
+  /**
+   * Says whether the repository gets a settings file if this edit changes anything, which locks out jobs of 0.4.0. By
+   * default only a new repository does, so that one job's upgrade stops no other job.
+   */
+  guard(isGuarded: boolean): void {
+    this.#isGuarded = isGuarded;
   }
 
   /** Changes some settings. Existing suites get them through {@link writeWith}. */
@@ -309,6 +319,14 @@ export class RepositoryEdit implements RepositoryDraft {
     for (const [format, edits] of this.#edits)
       await (this.#writers.get(format)?.(edits) ?? format.write(edits, this));
     await signLocally(this.signedTexts, this, this.#remote);
+    await this.#writeGuard();
+  }
+
+  async #writeGuard(): Promise<void> {
+    if (this.#isGuarded !== true || !this.#changes.isEffective) return;
+    if (this.#changes.has(this.files.inTree(settingsPath))) return;
+    if (!(await this.files.entry(settingsPath)) && (await this.#mayWrite(settingsPath)))
+      await this.write(settingsPath, encodeSettings({}));
   }
 }
 

@@ -58,5 +58,6 @@ export function mergeUpdate(
   tree: string,
   options: UpdateOptions,
 ): TreeUpdate {
-  return packageUpdate(tree, compareImport(fetched), options);
+  const isWitnessed = options.source !== undefined;
+  return packageUpdate(tree, compareImport(fetched, { isWitnessed }), options);
 }

@@ -4,6 +4,7 @@ import { CodedError, type Result } from "../../../core/base/index.ts";
 /** HTTP status by the code of a fault. Any other fault is a 400. */
 const statusByCode: Readonly<Record<string, number>> = {
   NOT_PERMITTED: 403,
+  CLIENT_TOO_OLD: 403,
   OVER_QUOTA: 429,
   NOT_FOUND: 404,
   NOT_A_WRITER: 404,

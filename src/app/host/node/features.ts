@@ -36,6 +36,7 @@ import {
   TimelineService,
   WaitingService,
 } from "../publishing/index.ts";
+import { RepositoryGuard } from "../repository-guard/index.ts";
 import {
   ContentRepair,
   GarbageCollector,
@@ -215,7 +216,7 @@ export const takedownFeature: Feature<{
     const { signer } = use(signingFeature);
     const deps = { ...storage, config, verifier, role };
     return {
-      intake: new NoticeIntake(deps),
+      intake: new NoticeIntake({ ...deps, repositories: new RepositoryGuard(deps) }),
       enforcer: new TakedownEnforcer({
         ...deps,
         closeUploads: (digests) => {

@@ -8,6 +8,7 @@ import { ConfigError, splitsIn } from "../../shared/genesis/index.ts";
 import { RoughtimeUdpServer } from "../committee/index.ts";
 import { type Config, homeOf, isWildcardAddress, splitEndpoint } from "../config/index.ts";
 import { UploadService } from "../publishing/index.ts";
+import { RepositoryGuard } from "../repository-guard/index.ts";
 import { UploadLeases } from "../retention/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { readHops } from "../store/index.ts";
@@ -98,6 +99,7 @@ class Host {
         intake,
         lists,
         takedowns: storage.takedowns,
+        repositories: new RepositoryGuard({ ...storage, role }),
         budget: () => role.state,
         currentFiles: () => storage.content.fileLookup(role.state.trees),
         renewLease: (update) =>

@@ -23,6 +23,7 @@ import {
 import { FairLimiter } from "../../shared/async/index.ts";
 import { BlobStreamReader, borrowPieces } from "../../shared/http/index.ts";
 import { bodyOf, refuseCode, runFairly, sendResult } from "../gateway/index.ts";
+import { isOutdatedClient } from "../repository-guard/index.ts";
 import type { ApprovalService } from "./approval-service.ts";
 import type { PrefetchService } from "./prefetch-service.ts";
 import { chainHostsMax } from "./relay-sender.ts";
@@ -62,7 +63,8 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
     openUpdateEndpoint.route,
     recordOptions,
     withUploads(async ({ uploads }, request, reply) => {
-      const opened = await uploads.open(bodyOf(request));
+      const isOutdated = isOutdatedClient(request.query);
+      const opened = await uploads.open(bodyOf(request), { isOutdated });
       const writer = current().prefetch.name;
       return sendResult(reply, opened.ok ? ok({ ...opened.value, writer }) : opened);
     }),
@@ -114,7 +116,9 @@ function streamRoutes(
     withUploads(async ({ uploads }, request, reply) => {
       const stream = new BlobStreamReader(request.raw);
       const isCheckWanted = (request.query as { check?: unknown }).check === "1";
-      const result = await receiveUpload(stream, { ...current(), uploads, isCheckWanted });
+      const isOutdated = isOutdatedClient(request.query);
+      const deps = { ...current(), uploads, isCheckWanted, isOutdated };
+      const result = await receiveUpload(stream, deps);
       void stream.discard();
       return sendResult(reply, result);
     }),

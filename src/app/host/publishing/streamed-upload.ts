@@ -34,6 +34,8 @@ export interface StreamedUploadDeps {
   readonly intake: Pick<BlobStore, "putLarge">;
   /** Whether the publisher asks for a check of the blobs that are stored already, because it could replace them. */
   readonly isCheckWanted?: boolean;
+  /** Whether the client lacks the checks of repositories. */
+  readonly isOutdated?: boolean;
 }
 
 /** Partial files are looked for among this many missing blobs, of at least this size. A stream leaves only one. */
@@ -50,14 +52,14 @@ export function receiveUpload(
   const { uploads } = deps;
   return catchUploadErrors(async () => {
     const wire = Uint8Array.from(await stream.frame(limits.messageBytesMax));
-    const opened = await uploads.open(wire);
+    const opened = await uploads.open(wire, deps);
     if (!opened.ok || opened.value.state === "ordered") return opened;
     const { id } = opened.value;
     const ticket = await stream.frame(ticketBytesMax);
     const first = await storeChanges(stream, id, uploads);
     if (!first.ok) return first;
     // It may have lost its slot meanwhile.
-    const reopened = uploads.find(id).ok ? opened : await uploads.open(wire);
+    const reopened = uploads.find(id).ok ? opened : await uploads.open(wire, deps);
     if (!reopened.ok || reopened.value.state === "ordered") return reopened;
     return admitContent(stream, { id, first: first.value, ticket }, deps);
   });
@@ -136,15 +138,16 @@ async function storeChanges(
 async function submitIfComplete(
   upload: OpenUpload,
   sizes: ReadonlyMap<Digest, number>,
-  { uploads, blobs }: StreamedUploadDeps,
+  deps: StreamedUploadDeps,
 ): Promise<Result<UploadReply>> {
+  const { uploads, blobs } = deps;
   const { id, wire } = upload.update;
   const { bits, isComplete, large } = await uploads.gate.scan(upload.update, () =>
     runInSlices(findMissing(blobs, sizes)),
   );
   if (isComplete) {
     // A long upload may have lost its slot meanwhile.
-    const reopened = uploads.find(id).ok ? ok(undefined) : await uploads.open(wire);
+    const reopened = uploads.find(id).ok ? ok(undefined) : await uploads.open(wire, deps);
     const submitted = reopened.ok ? await uploads.submit(id) : reopened;
     return submitted.ok ? ok({ id, state: "ordered" }) : submitted;
   }

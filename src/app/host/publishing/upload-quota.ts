@@ -7,6 +7,8 @@ export interface OpenUpload {
   /** Set while a check of its stored blobs is unfinished. */
   checkedUntil?: CheckPosition | undefined;
   readonly update: SignedUpdate;
+  /** Whether only clients without the checks of repositories have opened it. */
+  isOutdated: boolean;
   /** Digest → size of its blobs. Known once the change list is stored. */
   blobs: ReadonlyMap<Digest, number> | undefined;
   /**

@@ -24,6 +24,7 @@ import { groupsOf } from "../../../core/split/index.ts";
 import type { BlobStore, Splice } from "../../../io/ports/index.ts";
 import { Quota, runInSlices } from "../../shared/async/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
+import type { RepositoryGuard } from "../repository-guard/index.ts";
 import { budgetRefusal, publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 import { receiveBlobs } from "./receive-blobs.ts";
 import {
@@ -59,6 +60,7 @@ export interface UploadDeps extends AdmissionDeps {
   readonly intake: Pick<BlobStore, "putLarge">;
   readonly writer: UploadWriter;
   readonly lists: ChangeLists;
+  readonly repositories: Pick<RepositoryGuard, "updateRefusal">;
   /** Called for each request of an upload, so that garbage collection keeps its content after a restart too. */
   readonly renewLease: (update: SignedUpdate) => void;
 }
@@ -117,8 +119,10 @@ export class UploadService {
     return this.#currentDeps().lists;
   }
 
+  /** `isOutdated` says that the client lacks the checks of repositories. */
   async open(
     wire: Uint8Array,
+    { isOutdated = false }: { readonly isOutdated?: boolean } = {},
   ): Promise<
     Result<{ readonly id: Digest; readonly state: "needs-changes" | "open" | "ordered" }>
   > {
@@ -132,24 +136,31 @@ export class UploadService {
     // An ordered update has already counted against its quota. Its publisher uploads again if the content did not reach
     // the other writers.
     const refusal = this.#writer.state.pending.has(id) ? undefined : this.#refusal(record);
-    return refusal ?? this.gate.scan(update.value, () => this.#openPermitted(update.value));
+    return (
+      refusal ?? this.gate.scan(update.value, () => this.#openPermitted(update.value, isOutdated))
+    );
   }
 
-  async #openPermitted(update: SignedUpdate): ReturnType<UploadService["open"]> {
+  async #openPermitted(
+    update: SignedUpdate,
+    isOutdated: boolean,
+  ): ReturnType<UploadService["open"]> {
     const { id, record } = update;
     this.#forgetOrdered();
     if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted, this.#weight))
       return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
     // Running requests hold the object of an upload that is open already.
-    const known = this.#open.get(id) ?? { update, blobs: undefined, transfers: 0 };
+    const known = this.#open.get(id) ?? { update, blobs: undefined, transfers: 0, isOutdated };
     const upload: OpenUpload = Object.assign(known, {
+      // Anybody who has the record can open it, and must not get it refused.
+      isOutdated: known.isOutdated && isOutdated,
       completeUntil: 0,
       activeMs: performance.now(),
     });
     this.#open.set(id, upload);
     // An upload reserves its blobs, so it learns them only after this check.
     const unwanted = await (upload.blobs
-      ? this.#refuseTakenDown(upload)
+      ? this.#refuseChanges(upload)
       : this.#refuseContent(upload));
     if (unwanted !== undefined) return unwanted;
     await this.#learnBlobs(
@@ -163,15 +174,19 @@ export class UploadService {
   /** Closes the open uploads that add one of these blobs where it is taken down, so that they do not reserve it. */
   async closeTakenDown(digests: readonly Digest[]): Promise<void> {
     for (const upload of [...this.#open.values()])
-      if (digests.some((digest) => upload.blobs?.has(digest))) await this.#refuseTakenDown(upload);
+      if (digests.some((digest) => upload.blobs?.has(digest))) await this.#refuseChanges(upload);
   }
 
-  /** Closes an upload that adds a file which is taken down. */
-  async #refuseTakenDown({ update }: OpenUpload): Promise<Result<never> | undefined> {
-    const { takedowns } = this.#currentDeps();
-    if (takedowns.isEmpty) return undefined;
+  /** Closes an upload that adds a file which is taken down, or whose client could damage a repository. */
+  async #refuseChanges({ update, isOutdated }: OpenUpload): Promise<Result<never> | undefined> {
+    const { takedowns, repositories } = this.#currentDeps();
+    const isGuarded = isOutdated && !this.#isOrdered(update.id);
+    if (takedowns.isEmpty && !isGuarded) return undefined;
     const list = await this.#lists.decodeFor(update.record);
-    const refusal = list && (await takedownRefusal(list, takedowns));
+    if (list === undefined) return undefined;
+    const refusal =
+      (await takedownRefusal(list, takedowns)) ??
+      (isGuarded ? await repositories.updateRefusal(update.record, list) : undefined);
     if (refusal !== undefined) this.#open.delete(update.id);
     return refusal;
   }
@@ -288,7 +303,7 @@ export class UploadService {
     this.#currentDeps().renewLease(upload.update);
     freeUploadSlot(this.#open, this.#submitted, this.#weight);
     // A notice may have been executed while the list was being stored.
-    return (await this.#refuseTakenDown(upload)) ?? ok({ blobs: upload.blobs?.size ?? 0 });
+    return (await this.#refuseChanges(upload)) ?? ok({ blobs: upload.blobs?.size ?? 0 });
   }
 
   async missing(
@@ -390,7 +405,7 @@ export class UploadService {
   async #checkComplete(upload: OpenUpload): Promise<Result<never> | undefined> {
     const { blobs } = upload;
     if (blobs === undefined) return fail("INCOMPLETE", "the change list has not been uploaded");
-    const refusal = await this.#refuseTakenDown(upload);
+    const refusal = await this.#refuseChanges(upload);
     if (refusal !== undefined) return refusal;
     const { missing, mismatch } = await runInSlices(missingBlobs(this.#blobs, blobs, { limit: 1 }));
     const [first] = missing.keys();

@@ -12,6 +12,7 @@ import { takedownEndpoint } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
 import { bodyOf, sendResult } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
+import { isOutdatedClient, type RepositoryGuard } from "../repository-guard/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { WithheldContent } from "./withheld-content.ts";
 
@@ -25,6 +26,7 @@ interface IntakeDeps {
   readonly role: Role;
   readonly archive: Pick<Archive, "outcome">;
   readonly takedowns: WithheldContent;
+  readonly repositories: Pick<RepositoryGuard, "noticeRefusal">;
 }
 
 /** Submits valid takedown notices to consensus, also on a writer that does not follow them itself. */
@@ -36,9 +38,12 @@ export class NoticeIntake {
     this.#deps = deps;
   }
 
-  /** Error codes: those of the record and of its rules; TOO_EARLY, NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY. */
-  submit(message: Uint8Array): Result<{ readonly id: Digest }> {
-    const { network, verifier, role, archive, takedowns } = this.#deps;
+  /** Error codes: those of the record and of its rules; TOO_EARLY, NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY, CLIENT_TOO_OLD. */
+  async submit(
+    message: Uint8Array,
+    { isOutdated }: { readonly isOutdated: boolean },
+  ): Promise<Result<{ readonly id: Digest }>> {
+    const { network, verifier, role, archive, takedowns, repositories } = this.#deps;
     const { state, submitFault } = role;
     if (!hasRule("takedowns", state))
       return fail(
@@ -62,6 +67,11 @@ export class NoticeIntake {
       }) ??
       takedownHistoryFault(record, takedowns.notices(record.content));
     if (error !== undefined) return { ok: false, error };
+    if (isOutdated) {
+      const refusal = await repositories.noticeRefusal(record);
+      // The state may have changed meanwhile, so the other checks are repeated.
+      return refusal ?? this.submit(message, { isOutdated: false });
+    }
     const status = this.#recent.begin(id, record.signer);
     if (status === "full") return fail("BUSY", "too many notices at once; retry in a few seconds");
     if (status === "new") role.order(messageKinds.takedown, message);
@@ -71,7 +81,12 @@ export class NoticeIntake {
 
 /** Registers the route that takes notices. */
 export function noticeRoutes(server: FastifyInstance, current: () => NoticeIntake): void {
-  server.post(takedownEndpoint.route, { bodyLimit: limits.messageBytesMax }, (request, reply) =>
-    sendResult(reply, current().submit(bodyOf(request))),
+  server.post(
+    takedownEndpoint.route,
+    { bodyLimit: limits.messageBytesMax },
+    async (request, reply) => {
+      const isOutdated = isOutdatedClient(request.query);
+      return sendResult(reply, await current().submit(bodyOf(request), { isOutdated }));
+    },
   );
 }

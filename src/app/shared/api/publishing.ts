@@ -19,6 +19,9 @@ import type { HeadProof } from "./state.ts";
 
 const updatePath = (id: string): string => `/.smalti/v1/updates/${encodeURIComponent(id)}`;
 
+/** The value of `checks` in the query of an update or a notice: the client keeps the indices of repositories right. */
+export const repositoryChecks = 1;
+
 /**
  * Takes a signed update, and starts or resumes its upload. Returns its `id`, the `state` of the upload, such as
  * `needs-changes` or `ordered`, and the name of the `writer`, which earlier releases omit.
@@ -30,7 +33,7 @@ export const openUpdateEndpoint: Endpoint<
   method: "POST",
   isIdempotent: true,
   route: "/.smalti/v1/updates",
-  url: () => "/.smalti/v1/updates",
+  url: () => `/.smalti/v1/updates?checks=${repositoryChecks}`,
   replyBytesMax: jsonBytesMax,
   parse: (body) =>
     mapObject(body, ({ state, writer }) => ({ state: textIn(state), writer: textIn(writer) })),

@@ -5,13 +5,14 @@ import type { Notice } from "../../../core/mirror/index.ts";
 import type { JsonObject } from "../http/index.ts";
 import type { Endpoint, NoParams } from "./endpoint.ts";
 import { jsonBytesMax, parseObject } from "./parse.ts";
+import { repositoryChecks } from "./publishing.ts";
 
 /** Takes a signed notice with its approvals. Returns its `id`, by which its receipt can be requested. */
 export const takedownEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",
   isIdempotent: true,
   route: "/.smalti/v1/takedowns",
-  url: () => "/.smalti/v1/takedowns",
+  url: () => `/.smalti/v1/takedowns?checks=${repositoryChecks}`,
   replyBytesMax: jsonBytesMax,
   parse: parseObject,
 };

@@ -5,6 +5,7 @@ import { type Digest, isDigest, limits } from "../../../core/base/index.ts";
 import { isNatural, type JsonObject, objectsIn } from "../http/index.ts";
 import { type Endpoint, query } from "./endpoint.ts";
 import { bytesIn, jsonBytesMax, mapObject, parseObject } from "./parse.ts";
+import { repositoryChecks } from "./publishing.ts";
 
 /** What a writer lacks of an update. */
 export type UploadState =
@@ -38,7 +39,7 @@ export const uploadEndpoint: Endpoint<{ readonly check?: 1 | undefined }, Upload
     method: "POST",
     isIdempotent: true,
     route: "/.smalti/v1/uploads",
-    url: ({ check }) => `/.smalti/v1/uploads${query({ check })}`,
+    url: ({ check }) => `/.smalti/v1/uploads${query({ check, checks: repositoryChecks })}`,
     requestType: "application/vnd.smalti.stream",
     replyBytesMax: jsonBytesMax,
     parse: (body) => mapObject(body, readUploadState),

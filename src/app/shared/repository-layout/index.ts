@@ -7,6 +7,7 @@ export type { FormatName, RepositorySettings } from "./layout.ts";
 export {
   gpgKeyPath,
   isBookkeeping,
+  isManagedPath,
   keyFileName,
   markerDirectory,
   possibleRepositories,

@@ -20,7 +20,7 @@ export interface RepositorySettings {
   readonly gpgSubkey?: string | undefined;
 }
 
-/** The file of the settings. */
+/** The file of the settings. Writers refuse the changes of 0.4.0 and earlier to a repository that has it. */
 export const settingsPath: string = `${markerDirectory}/settings.json`;
 
 /** The public part of the key that the setting `gpgKey` names. */
@@ -57,6 +57,9 @@ export const isBookkeeping = (path: string): boolean =>
 const managedPath =
   /^(dists|pool|repodata|packages|simple|files|\.removed|\.smalti-packages)\/|^(@[^/]+\/)?[^/]+\/(-\/|index\.json$)|\.rpm$/;
 const managedPart = /(dists|pool|repodata|packages|simple|files|removed|-)\/|(index\.json|\.rpm)$/;
+
+/** Whether a repository may manage a path in it. */
+export const isManagedPath = (path: string): boolean => managedPath.test(path);
 
 /** Yields the directories whose repository would manage a path of a tree, and the path in each; the innermost first. */
 export function* possibleRepositories(
