@@ -64,6 +64,7 @@ export type {
 } from "./app/client/repository/index.ts";
 export {
   type AddPackagesOptions,
+  type AddUploadsOptions,
   addPackages,
   addUploads,
   adoptRepository,

@@ -1,8 +1,12 @@
 // Tier: ci
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { type AddressInfo, connect } from "node:net";
 import { dirname } from "node:path";
 import { before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { Prng } from "../../src/core/base/index.ts";
 import { addUploads, listPackages } from "../../src/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import { put } from "../support/clients/ecosystem.ts";
@@ -10,6 +14,7 @@ import { npmOf, wheelOf } from "../support/clients/package-files.ts";
 import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
 import { useSoleWriter } from "../support/hosts/sole-writer.ts";
 import { serveFor } from "../support/http/local-server.ts";
+import { seedOf } from "../support/seed.ts";
 import { needCondaTool, needTools } from "../support/tools.ts";
 
 const installed = (path: string): string =>
@@ -120,6 +125,13 @@ describe("add --run", () => {
       2,
       /publishConfig/,
     );
+    const exported = `export JOB_KEY="$(cat "$SMALTI_KEY")"\n${project("1.0.0")}`;
+    const reads = `smalti add none --key env:JOB_KEY --run 'npm publish && test -n "$JOB_KEY"'`;
+    await failureOf(shell(`${exported}\n${reads}`), 1, /exit code 1; nothing was added/);
+    const ungranted =
+      "smalti keys gen publisher --out k.json\nsmalti add none --key k.json --run 'touch ran'";
+    assert.match((await shell(ungranted)).stderr, /NOT_PERMITTED/);
+    await outputOf(shell("test ! -e ran"));
     await assert.rejects(shown("none"), { code: "NOT_FOUND" });
   });
 
@@ -149,12 +161,79 @@ describe("add --run", () => {
       1,
       /blocked a request/,
     );
-    await put(at("w-1-py3-none-any.whl"), wheelOf("w", "1"));
-    // As in a virtual environment, this passes the wrapper of twine.
-    const twine = `/usr/bin/twine upload --repository-url ${old} ${at("w-1-py3-none-any.whl")}`;
-    await failureOf(shell(`smalti add elsewhere --run '${twine}'`), 1, /blocked a request/);
     const both = `${project("1.0.0")}\nsmalti add elsewhere --run '(cd ../m; npm publish); npm publish'`;
     await failureOf(shell(both), 1, /blocked a request.*nothing was added/);
+  });
+
+  test("no Python tool reaches another registry, however it is started and told to", async (t) => {
+    let requests = 0;
+    const old = await serveFor(t, (_, response) => response.end(`${++requests}`));
+    const [uv, wheel] = [needCondaTool("uv"), at("w-1-py3-none-any.whl")];
+    await put(wheel, wheelOf("w", "1"));
+    const shell = await user({ PATH: `${process.env["PATH"]}:${dirname(uv)}`, no_proxy: "*" });
+    const calls = [old, old.replace("http:", "https:")].flatMap((url) => [
+      ...["twine", "/usr/bin/twine", "/usr/bin/python3 -I -m twine"].map(
+        (twine) => `${twine} upload --repository-url ${url} ${wheel}`,
+      ),
+      ...["uv", uv].map((program) => `${program} publish --publish-url ${url} ${wheel}`),
+      `curl -sf -F content=@${wheel} ${url}`,
+    ]);
+    const starts = [
+      (call: string) => call,
+      (call: string) => `echo "${call}" > release.sh; bash -l release.sh`,
+      (call: string) => `python3 -c "import os, sys; os.system(sys.argv[1])" "${call}"`,
+      (call: string) => `node -e "child_process.execSync(process.argv[1])" "${call}"`,
+    ];
+    const random = new Prng(seedOf("starts of upload tools"));
+    for (const call of calls) {
+      const started = starts[random.below(starts.length)]?.(call);
+      const run = `smalti add python --run 'twine upload ${wheel}; ${started}; true'`;
+      await failureOf(
+        shell(`export UV_HTTP_RETRIES=0\n${run}`),
+        1,
+        /blocked a request.*nothing was added/,
+      );
+      assert.equal(requests, 0, started);
+    }
+  });
+
+  test("a command reaches the hosts that it is allowed, through the job's own proxy", async (t) => {
+    const site = await serveFor(t, (request, response) => request.pipe(response));
+    const { host, port } = new URL(site);
+    const fetches = (url: string) => `curl -sf -d plain ${url} && curl -sfp -d tunnel ${url}`;
+    const add = (url: string, options: string) =>
+      `smalti add allowed --skip-existing ${options} --run '${fetches(url)}' > out; head -c 11 out`;
+    const shell = await user();
+    for (const name of [host, "127.0.0.1"])
+      assert.equal(await outputOf(shell(add(site, `--allow-host ${name}`))), "plaintunnel");
+    for (const name of ["127.0.0.1:9", "localhost"])
+      await failureOf(shell(add(site, `--allow-host ${name}`)), 1, /add --allow-host 127.0.0.1:/);
+    await failureOf(shell(add(site, `--allow-host ${site}`)), 2, /takes HOST or HOST:PORT/);
+    await failureOf(shell("smalti add allowed a.deb --allow-host a"), 2, /only to the command/);
+
+    const seen: string[] = [];
+    const proxy = createServer((request, response) => {
+      seen.push(`${request.url}`);
+      request.pipe(response);
+    }).on("connect", (request, socket) => {
+      seen.push(`${request.url} ${request.headers["proxy-authorization"]}`);
+      socket.write("HTTP/1.1 200 OK\r\n\r\n");
+      socket
+        .pipe(connect(Number(port), "127.0.0.1"))
+        .pipe(socket)
+        .on("error", () => undefined);
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    t.after(() => proxy.close());
+    const address = `http://a:b@127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    const proxied = await user({ http_proxy: address, https_proxy: address });
+    const output = await outputOf(
+      proxied(add("http://site.invalid/", "--allow-host site.invalid")),
+    );
+    assert.deepEqual(
+      [output, seen],
+      ["plaintunnel", ["http://site.invalid/", "site.invalid:80 Basic YTpi"]],
+    );
   });
 
   test("uploads that a command leaves in the background are added too", async () => {

@@ -8,7 +8,8 @@ import { embargoOption, proposeOption } from "../trees/publish-commands.ts";
 import { runUpdate, type UpdateFlags } from "../trees/run-update.ts";
 import { repositoryTarget } from "./repository-target.ts";
 
-type AddFlags = UpdateFlags & PackageOptions & { readonly run?: string };
+type AddFlags = UpdateFlags &
+  PackageOptions & { readonly run?: string; readonly allowHost?: readonly string[] };
 
 /** `smalti add`: publishes packages with their indices. */
 export function addCommand(program: Command): void {
@@ -17,6 +18,11 @@ export function addCommand(program: Command): void {
     .option(
       "--run <command>",
       "run this command, also in a dry run, and add what it uploads: npm publish, twine upload, …",
+    )
+    .option(
+      "--allow-host <host>",
+      "let that command reach this HOST[:PORT] too; repeatable",
+      (host: string, earlier: readonly string[] = []) => [...earlier, host],
     )
     .option("--skip-existing", "skip versions that exist with other bytes, instead of failing")
     .option("--suite <name>", "suite of Debian packages", "stable")
@@ -35,6 +41,8 @@ export function addCommand(program: Command): void {
 async function add(argument: string, files: readonly string[], given: AddFlags): Promise<void> {
   if ((files.length === 0) === (given.run === undefined))
     throw new CodedError("USAGE", "name either package files, or a command with --run");
+  if (given.allowHost !== undefined && given.run === undefined)
+    throw new CodedError("USAGE", "--allow-host applies only to the command of --run");
   const [target, flags] = await repositoryTarget(argument, given);
   // Imported lazily: other additions need no server.
   if (flags.run !== undefined)

@@ -90,12 +90,13 @@ export function warnOfUnusableKey(remote: Remote, options: RefusalFlags): () => 
   if (options.dryRun === true) return () => undefined;
   const warn = (error: Error): void =>
     remote.warn(`warning: changes cannot be published: ${error.message}`);
-  const timer = setTimeout(() => void checkKey(remote, options).catch(warn), longScanMs);
+  const timer = setTimeout(() => void refuseUngrantedKey(remote, options).catch(warn), longScanMs);
   return () => clearTimeout(timer);
 }
 
-async function checkKey(
-  { trust, tree, loadKey, writers }: Remote,
+/** Throws NOT_PERMITTED if the key may write nothing of the tree. */
+export async function refuseUngrantedKey(
+  { trust, tree, loadKey, writers }: Pick<Remote, "trust" | "tree" | "loadKey" | "writers">,
   options: RefusalFlags,
 ): Promise<void> {
   const { publicKey: publisher } = await loadKey();

@@ -14,7 +14,7 @@ export type {
   Warn,
 } from "./compared.ts";
 export { compareDirectory } from "./directory-changes.ts";
-export { refuseUngranted, warnOfUnusableKey } from "./early-refusal.ts";
+export { refuseUngranted, refuseUngrantedKey, warnOfUnusableKey } from "./early-refusal.ts";
 export { compareCopy, compareRemoval, fetchHeadAt } from "./edit-changes.ts";
 export { compareFile } from "./file-changes.ts";
 export type { Comparison, ImportHooks } from "./import-hooks.ts";

@@ -14,6 +14,7 @@ export {
 } from "./publish-directory.ts";
 export {
   type AddPackagesOptions,
+  type AddUploadsOptions,
   addPackages,
   addUploads,
   adoptRepository,

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { RepositorySettings } from "../../shared/repository-layout/index.ts";
-import { type Compare, parseAddress } from "../changes/index.ts";
+import { type Compare, parseAddress, refuseUngrantedKey } from "../changes/index.ts";
 import {
   compareAdoption,
   comparePackageRemoval,
@@ -50,6 +50,12 @@ export interface AddPackagesOptions
   extends PackageOptions,
     RepositoryOptions,
     Pick<PublishDirectoryOptions, "propose"> {}
+
+/** Who adds the uploads of a command, and what else that command may reach. */
+export interface AddUploadsOptions extends AddPackagesOptions {
+  /** Each is a `HOST` or `HOST:PORT`, as for `--allow-host`. */
+  readonly allowHosts?: readonly string[] | undefined;
+}
 
 type Editor = Omit<RepositoryOptions, "gpgKey"> &
   Pick<SettingsChange, "gpgKey"> &
@@ -100,9 +106,12 @@ export async function addPackages(
 export async function addUploads(
   command: string,
   target: string,
-  options: AddPackagesOptions,
+  options: AddUploadsOptions,
 ): Promise<PublishDirectoryResult> {
-  const { client, warn } = sessionOf(options);
+  const session = sessionOf(options);
+  const { client, warn } = session;
+  if (options.dryRun !== true)
+    await refuseUngrantedKey({ ...session, tree: parseAddress(target).tree }, {});
   const repository = await openRepository(client, target);
   const directory = await mkdtemp(join(tmpdir(), "smalti-"));
   try {

@@ -1,4 +1,4 @@
-// Points npm, pnpm, Yarn, twine and uv at the temporary registry.
+// Points npm, pnpm, Yarn, twine and uv at the temporary registry, and makes it the proxy of every program.
 
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -8,7 +8,7 @@ import { emptyIndex } from "./python-upload.ts";
 
 /** The job's key, and settings that would send an upload elsewhere. */
 const withheld =
-  /^(SMALTI_KEY$|p?npm_config_(userconfig$|registry$|\w*proxy$|_auth|@.*:registry$)|YARN_NPM_AUTH_|TWINE_REPOSITORY|UV_PUBLISH_)/i;
+  /^(SMALTI_KEY$|(https?|all|no)_proxy$|p?npm_config_(userconfig$|registry$|\w*proxy$|_auth|@.*:registry$)|YARN_NPM_AUTH_|TWINE_REPOSITORY|UV_PUBLISH_)/i;
 
 const textOf = (path: string): Promise<string> => readFile(path, "utf8").catch(() => "");
 
@@ -40,7 +40,6 @@ Object.assign(process.env, ${JSON.stringify(scopes)});
 const fs = require("node:fs");
 const [, main = ""] = process.argv;
 if ([main, fs.existsSync(main) && fs.realpathSync(main)].some((one) => /(npm|yarn)[^/]*$/.test(one))) {
-  process.env.NO_PROXY = process.env.no_proxy = "none.invalid";
   const { Socket } = require("node:net");
   const { connect } = Socket.prototype;
   Socket.prototype.connect = function (...args) {
@@ -60,44 +59,50 @@ if ([main, fs.existsSync(main) && fs.realpathSync(main)].some((one) => /(npm|yar
 }
 `;
 
-/** A virtual environment, or `python -m`, starts twine without its wrapper. The system's own hook must still run. */
-const pythonHook = (url: string): string => `import os, sys
-if any(os.path.basename(one) == "twine" for one in getattr(sys, "orig_argv", [])[:4]):
-    for name, value in ("http_proxy", "${url}"), ("https_proxy", "${url}"), ("no_proxy", ""):
-        os.environ[name] = os.environ[name.upper()] = value
-sys.path[:] = [one for one in sys.path if one != os.path.dirname(__file__)]
-own = sys.modules.pop(__name__)
-try:
-    import sitecustomize
-except ImportError:
-    sys.modules[own.__name__] = own
-`;
-
-/** twine and uv know only the general variables for a proxy, which git and other tools must not get. */
-async function writeWrappers(directory: string, url: string): Promise<void> {
-  const proxies = ["http_proxy", "https_proxy"].flatMap((name) => [
-    `${name}=${url}`,
-    `${name.toUpperCase()}=${url}`,
-  ]);
-  await mkdir(directory);
-  await writeFile(join(directory, "sitecustomize.py"), pythonHook(url));
-  for (const [tool, isUpload] of [
-    ["twine", "true"],
-    ["uv", 'echo " $* " | grep -q " publish "'],
-  ] as const) {
-    const script = `#!/bin/sh
+/** uv prefers the proxy of its configuration files, which cannot reach loopback. Its other commands need those files. */
+async function writeUvWrapper(directory: string): Promise<void> {
+  const script = `#!/bin/sh
 PATH=$(echo "$PATH" | tr : '\\n' | grep -vxF ${shellQuote(directory)} | paste -sd: -)
-if ${isUpload}; then export ${proxies.join(" ")} no_proxy= NO_PROXY= UV_NO_CONFIG=1; fi
-exec ${tool} "$@"
+case " $* " in *" publish "*) export UV_NO_CONFIG=1 ;; esac
+exec uv "$@"
 `;
-    await writeFile(join(directory, tool), script, { mode: 0o700 });
-  }
+  await mkdir(directory);
+  await writeFile(join(directory, "uv"), script, { mode: 0o700 });
 }
+
+/** With an empty list of exceptions, some tools would take the one of their configuration files. */
+const noException = "none.invalid";
+
+/** Whatever names another registry, and however a tool is started, its request arrives at the temporary one. */
+const proxyVariables = (url: string): NodeJS.ProcessEnv => ({
+  http_proxy: url,
+  HTTP_PROXY: url,
+  https_proxy: url,
+  HTTPS_PROXY: url,
+  no_proxy: noException,
+  NO_PROXY: noException,
+  npm_config_proxy: url,
+  npm_config_https_proxy: url,
+  npm_config_noproxy: noException,
+  pnpm_config_http_proxy: url,
+  pnpm_config_https_proxy: url,
+  pnpm_config_no_proxy: noException,
+  YARN_HTTP_PROXY: url,
+  YARN_HTTPS_PROXY: url,
+  // A blocked request fails the run, so it is neither repeated nor made in passing.
+  npm_config_fetch_retries: "0",
+  pnpm_config_fetch_retries: "0",
+  YARN_ENABLE_TELEMETRY: "0",
+  PIP_DISABLE_PIP_VERSION_CHECK: "1",
+});
 
 /** Returns the environment of a command, and writes npm's settings into `directory`. Throws USAGE. */
 export async function clientEnvironment(
   { url, token }: { readonly url: string; readonly token: string },
-  directory: string,
+  {
+    directory,
+    secretVariable,
+  }: { readonly directory: string; readonly secretVariable?: string | undefined },
 ): Promise<NodeJS.ProcessEnv> {
   await refuseFixedRegistry();
   const npmrc = join(directory, "npmrc");
@@ -107,31 +112,18 @@ export async function clientEnvironment(
   const logins = ["@", ...configured].map((scope) => [scope, { authToken: token }]);
   const preload = join(directory, "preload.cjs");
   await writeFile(preload, preloadScript(Object.fromEntries(scopes), new URL(url).port));
-  await writeWrappers(join(directory, "bin"), url);
-  const { no_proxy: lower, NO_PROXY: upper = lower } = process.env;
-  const noProxy = [upper, "127.0.0.1"].filter(Boolean).join(",");
+  await writeUvWrapper(join(directory, "bin"));
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !withheld.test(name) && name !== secretVariable,
+  );
   return {
-    ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !withheld.test(name))),
+    ...Object.fromEntries(inherited),
+    ...proxyVariables(url),
     ...Object.fromEntries(scopes),
     NODE_OPTIONS: `--require ${JSON.stringify(preload)} ${process.env["NODE_OPTIONS"] ?? ""}`,
-    // A project has many ways to name another registry. As their proxy, this one keeps the tools from reaching any.
-    npm_config_proxy: url,
-    npm_config_https_proxy: url,
-    npm_config_noproxy: "none.invalid",
-    npm_config_fetch_retries: "0",
-    pnpm_config_http_proxy: url,
-    pnpm_config_https_proxy: url,
-    pnpm_config_no_proxy: "none.invalid",
-    pnpm_config_fetch_retries: "0",
-    YARN_ENABLE_TELEMETRY: "0",
-    YARN_HTTP_PROXY: url,
-    YARN_HTTPS_PROXY: url,
     PATH: `${join(directory, "bin")}:${process.env["PATH"]}`,
-    PYTHONPATH: [join(directory, "bin"), process.env["PYTHONPATH"]].filter(Boolean).join(":"),
     SMALTI_REGISTRY: url,
     SMALTI_REGISTRY_TOKEN: token,
-    NO_PROXY: noProxy,
-    no_proxy: noProxy,
     npm_config_userconfig: npmrc,
     npm_config_registry: url,
     pnpm_config_registry: url,

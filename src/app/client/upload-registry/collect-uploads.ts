@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { isatty } from "node:tty";
 import { CodedError, hasCode } from "../../../core/base/index.ts";
 import type { Additions, RepositoryFiles } from "../repository/index.ts";
+import { allowedHosts } from "./allowed-hosts.ts";
 import { clientEnvironment } from "./client-environment.ts";
 import { startRegistry } from "./registry-server.ts";
 import { Uploads } from "./uploads.ts";
@@ -13,6 +14,10 @@ interface UploadOptions {
   /** An empty directory that only this user can read. It keeps the uploads. */
   readonly directory: string;
   readonly skipExisting?: boolean | undefined;
+  /** `HOST[:PORT]`s that the command may reach beside the temporary registry. */
+  readonly allowHosts?: readonly string[] | undefined;
+  /** The environment variable that holds the job's key. The command does not get it. */
+  readonly secretVariable?: string | undefined;
   /** Whether the command's standard output goes to standard error. */
   readonly sendsStdoutToStderr?: boolean | undefined;
   /** Ends the command, and what it has started. */
@@ -32,11 +37,12 @@ export async function collectUploads(
       "USAGE",
       `${option} would let pnpm reach another registry; remove that option`,
     );
+  const isAllowed = allowedHosts(options.allowHosts ?? []);
   const uploads = new Uploads(repository, options);
   const token = randomBytes(24).toString("hex");
-  const registry = await startRegistry(uploads, token, options.warn);
+  const registry = await startRegistry(uploads, { token, isAllowed, warn: options.warn });
   try {
-    const env = await clientEnvironment({ url: registry.url, token }, options.directory);
+    const env = await clientEnvironment({ url: registry.url, token }, options);
     await runShell(command, env, options);
   } finally {
     await registry.close();

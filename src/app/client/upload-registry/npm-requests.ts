@@ -110,11 +110,12 @@ async function publish(
   const isNew = await uploads.accept({ ...found, text });
   // The update gives a higher version the tag `latest` by itself, unless another job has added a still higher one.
   const hasTag = (await uploads.packument(name))["dist-tags"][tag] === version;
-  if (!isNew || (hasTag && tag === "latest")) return;
+  if (hasTag && (!isNew || tag === "latest")) return;
   // npm refuses to move `latest` back by accident, but only if it sees the other versions.
-  if (!uploads.skipsExisting || tag !== "latest")
+  if (isNew && (!uploads.skipsExisting || tag !== "latest"))
     return uploads.amend(name, [{ kind: "tag", tag, version }]);
+  const why = isNew ? "with --skip-existing" : "since that version exists";
   uploads.warn(
-    `warning: with --skip-existing, the tag ${tag} stays at a higher version; to move it, run this with --run: npm dist-tag add ${name}@${version} ${tag}`,
+    `warning: ${why}, the tag ${tag} stays where it is; to move it, run this with --run: npm dist-tag add ${name}@${version} ${tag}`,
   );
 }

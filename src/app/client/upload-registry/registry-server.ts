@@ -2,8 +2,15 @@ import { timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { CodedError, codeOf, messageOf } from "../../../core/base/index.ts";
+import type { Duplex } from "node:stream";
+import { CodedError, codeOf, messageOf, shellQuote } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
+import {
+  type Destination,
+  forwardRequest,
+  forwardTunnel,
+  parseDestination,
+} from "./allowed-hosts.ts";
 import { respondToNpm } from "./npm-requests.ts";
 import { emptyIndex, receivePython } from "./python-upload.ts";
 import type { Uploads } from "./uploads.ts";
@@ -65,11 +72,17 @@ function dispatch(
   return isForm ? receivePython(request, uploads) : respondToNpm(request, pathname, uploads);
 }
 
-/** Listens on a free port of loopback. Requests without the token get 401. As a proxy, it leads only to itself. */
+/** Who may use a registry, and where it leads as a proxy. */
+interface Access {
+  readonly token: string;
+  readonly isAllowed: (destination: Destination) => boolean;
+  readonly warn: (message: string) => void;
+}
+
+/** Listens on a free port of loopback. Requests without the token get 401. */
 export async function startRegistry(
   uploads: Uploads,
-  token: string,
-  warn: (message: string) => void,
+  { token, isAllowed, warn }: Access,
 ): Promise<Registry> {
   const server = createServer({ requestTimeout: 0 });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -77,13 +90,12 @@ export async function startRegistry(
   let refusal: unknown;
   let writes = 0;
   const blocked = (host: string): CodedError => {
-    const message = `blocked a request to ${JSON.stringify(host)}; if an option or a file of the project names that registry, remove the setting`;
+    const message = `blocked a request to ${JSON.stringify(host)}; if an option or a file of the project names it as the registry, remove that setting. If another step needs it, such as a build, add --allow-host ${shellQuote(host.replace(/:(80|443)$/, ""))}`;
     warn(message);
     refusal ??= new CodedError("COMMAND_FAILED", `${message}; nothing was added`);
     return new CodedError("BLOCKED", message);
   };
-  const respond = async (request: IncomingMessage): Promise<object> => {
-    const { host, pathname } = new URL((request.url ?? "").replace(/^\/+/, "/"), `http://${own}`);
+  const respond = async (request: IncomingMessage, { host, pathname }: URL): Promise<object> => {
     if (host !== own) throw blocked(host);
     const isTrusted = hasToken(request, token);
     const weight = Number(isTrusted && isWrite(request));
@@ -102,18 +114,28 @@ export async function startRegistry(
     }
   };
   server.on("request", (request, response) => {
-    respond(request).then(
+    const url = URL.parse((request.url ?? "").replace(/^\/+/, "/"), `http://${own}`);
+    if (url?.protocol !== "http:") return refuse(response, blocked(url?.host ?? ""));
+    if (url.host !== own && isAllowed({ hostname: url.hostname, port: url.port || "80" }))
+      return forwardRequest(url, request, response);
+    respond(request, url).then(
       (body) =>
         response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(body)),
       (error: unknown) => refuse(response, error),
     );
   });
-  server.on("connect", ({ url: host = "" }, socket) => {
-    socket.on("error", () => undefined);
+  // Bound: the connections of one command. The server no longer knows them.
+  const tunnels = new Set<Duplex>();
+  server.on("connect", ({ url: host = "" }, socket, head) => {
+    socket.on("error", () => undefined).on("close", () => tunnels.delete(socket));
+    tunnels.add(socket);
+    const destination = parseDestination(host);
     if (host === own) {
       socket.write("HTTP/1.1 200 OK\r\n\r\n");
       server.emit("connection", socket);
-    } else socket.end(`HTTP/1.1 403 ${codeOf(blocked(host))}\r\n\r\n`, () => socket.destroy());
+    } else if (destination?.port && isAllowed(destination))
+      forwardTunnel(destination, socket, head);
+    else socket.end(`HTTP/1.1 403 ${codeOf(blocked(host))}\r\n\r\n`, () => socket.destroy());
   });
   return {
     url: `http://${own}/`,
@@ -126,6 +148,7 @@ export async function startRegistry(
         );
       const closed = once(server.close(), "close");
       server.closeAllConnections();
+      for (const socket of tunnels) socket.destroy();
       await closed;
     },
   };

@@ -76,13 +76,12 @@ export class Uploads {
     await new Permanence(this.#repository).refuseOtherBytes(found.path, digest).catch((error) => {
       if (!this.skipsExisting || !hasCode(error, "VERSION_EXISTS")) throw error;
     });
-    const isNew = (await this.#repository.entry(found.path)) === undefined;
-    const isRepeated = this.#packages.some(
-      ({ path, contents }) => path === found.path && contents[0]?.leaf.digest === digest,
-    );
+    const isStored = (await this.#repository.entry(found.path)) !== undefined;
+    const earlier = this.#packages.filter(({ path }) => path === found.path);
+    const isRepeated = earlier.some(({ contents }) => contents[0]?.leaf.digest === digest);
     if (!isRepeated) this.#packages.push(found);
     this.warn(`received ${found.path}`);
-    return isNew;
+    return !isStored && earlier.length === 0;
   }
 
   /** Throws NOT_FOUND, BAD_PACKAGE. */
