@@ -144,8 +144,7 @@ function parseSource(kindText: string, address: string): SourceSpec {
 async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
   checkTree(tree);
   const { every, observers, metricsFile: path } = flags;
-  if (flags.add === true && !isRegistry(spec))
-    throw new ConfigError("USAGE", "--add works with npm and pypi; for other kinds, use --keep");
+  refuseOtherKinds(spec, flags);
   if (spec.kind === "git") warnOfGitLimits(flags);
   if (observers !== undefined && spec.login !== undefined)
     throw new ConfigError(
@@ -162,6 +161,28 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
     // The source or the network may recover: report the error and try again after the interval.
     await run().catch((error: unknown) => printStderr(`smalti: ${messageOf(error)}`));
     for (const ms of splitDelay(every * 1000)) await sleep(ms);
+  }
+}
+
+/** The options that only some kinds of sources have. */
+const kindsByOption: readonly (readonly [keyof ImportFlags, readonly SourceSpec["kind"][]])[] = [
+  ["add", ["npm", "pypi"]],
+  ["suite", ["apt"]],
+  ["component", ["apt"]],
+  ["arch", ["apt"]],
+  ["keyring", ["apt"]],
+  ["package", ["apt", "npm", "pypi"]],
+  ["lock", ["npm", "pypi"]],
+];
+
+function refuseOtherKinds({ kind }: SourceSpec, flags: ImportFlags): void {
+  for (const [option, kinds] of kindsByOption) {
+    if (flags[option] === undefined || kinds.includes(kind)) continue;
+    const advice = option === "add" ? "for other kinds, use --keep" : "remove that option";
+    throw new ConfigError(
+      "USAGE",
+      `--${option} works with ${new Intl.ListFormat("en-GB").format(kinds)}, and not with ${kind}; ${advice}`,
+    );
   }
 }
 

@@ -5,6 +5,7 @@ import { request as httpsRequest } from "node:https";
 import { pipeline, Readable } from "node:stream";
 import { AwsV4Signer } from "aws4fetch";
 import { CodedError } from "../../core/base/index.ts";
+import { trustedAuthorities } from "../dial/index.ts";
 import { readResult, readText, S3Error, UnsupportedError } from "./s3-responses.ts";
 
 /** Credentials of a bucket. Temporary ones have a session token. */
@@ -131,6 +132,7 @@ export class S3Requests {
       // Proxies change this header, so it is not signed.
       headers: { ...Object.fromEntries(headers), "accept-encoding": "identity" },
       timeout: idleMs,
+      ...(url.protocol === "https:" && { secureContext: trustedAuthorities() }),
     });
     const abortAfter = (ms: number): void =>
       void outgoing.destroy(new CodedError("TOO_SLOW", `no response within ${ms / 1000} s`));

@@ -41,10 +41,11 @@ test(
     const { getBytes } = await import(${JSON.stringify(client)});
     for (const host of ["localhost", "localhost", "127.0.0.1"])
       console.log(await getBytes("https://" + host + ":${port}/", 9).then(String, ({ code }) => code));`;
-    const env = { ...process.env, NODE_EXTRA_CA_CERTS: cert };
-    const { stdout } = await runTool(process.execPath, ["--input-type=module", "-e", script], {
-      env,
-    });
-    assert.match(stdout, /^(\d+)\n\1\nERR_TLS_CERT_ALTNAME_INVALID\n$/);
+    for (const variable of ["NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE"]) {
+      const env = { ...process.env, [variable]: cert };
+      const args = ["--input-type=module", "-e", script];
+      const { stdout, stderr } = await runTool(process.execPath, args, { env });
+      assert.match(stdout, /^(\d+)\n\1\nERR_TLS_CERT_ALTNAME_INVALID\n$/, stderr);
+    }
   },
 );

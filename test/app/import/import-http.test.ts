@@ -67,6 +67,63 @@ describe("what web servers answer", () => {
     return { text, notes, omitted, paths: [...(await scanDirectory(tree)).keys()] };
   }
 
+  /** Serves a text with ranges, and breaks each connection after some bytes. Returns the requested offsets. */
+  function breaking(
+    text: () => string,
+    { bytes, headers }: { bytes: () => number; headers: () => Record<string, string> },
+  ): { answer: Handler; offsets: number[] } {
+    const offsets: number[] = [];
+    const answer: Handler = (request, response) => {
+      if (request.method === "HEAD") return void response.end();
+      const isSame = Object.values(headers()).includes(String(request.headers["if-range"]));
+      const from = isSame ? Number(/\d+/.exec(request.headers.range ?? "0")) : 0;
+      const [{ length }, part] = [text(), text().slice(from, from + bytes())];
+      offsets.push(from);
+      if (part === "") return void response.writeHead(400).end();
+      response.writeHead(from > 0 ? 206 : 200, {
+        ...headers(),
+        "content-length": length - from,
+        ...(from > 0 && { "content-range": `bytes ${from}-${length - 1}/${length}` }),
+      });
+      if (from + part.length === length) response.end(part);
+      else response.write(part, () => request.socket.end());
+    };
+    return { answer, offsets };
+  }
+
+  test(
+    "a file is resumed for as long as bytes arrive, by its tag or its date",
+    tier("ci"),
+    async () => {
+      for (const headers of [{ etag: '"1"' }, { "last-modified": new Date(0).toUTCString() }]) {
+        const { answer, offsets } = breaking(() => "abcdefghijkl", {
+          bytes: () => 2,
+          headers: () => headers,
+        });
+        assert.equal((await imported(answer)).text, "abcdefghijkl");
+        assert.deepEqual(offsets, [0, 2, 4, 6, 8, 10]);
+      }
+    },
+  );
+
+  test("the next run resumes a file, unless it has changed", tier("ci"), async () => {
+    for (const [later, resumedAt] of [
+      ["abcdef", 2],
+      ["uvwxyz", 0],
+    ] as const) {
+      let [text, budgets] = ["abcdef", [2, 0]];
+      const { answer, offsets } = breaking(() => text, {
+        bytes: () => budgets.shift() ?? 9,
+        headers: () => ({ etag: `"${text}"` }),
+      });
+      await assert.rejects(imported(answer), /HTTP 400/);
+      [text, budgets] = [later, []];
+      count--;
+      assert.equal((await imported(answer)).text, later);
+      assert.deepEqual(offsets, [0, 2, resumedAt]);
+    }
+  });
+
   test("a server may close each connection before its response has been read", async () => {
     const names = Array.from({ length: 30 }, (_, i) => `f${i}`);
     const closing: Handler = ({ socket }) =>

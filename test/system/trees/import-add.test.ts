@@ -1,11 +1,14 @@
-// Tier: long
+// Tier: ci
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { scanFile } from "../../../src/app/client/local/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
+import { Ed25519Verifier, loadGenesis, publishChanges } from "../../../src/index.ts";
+import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { npmOf, wheelOf } from "../../support/clients/package-files.ts";
 import type { Net } from "../../support/hosts/net.ts";
@@ -90,7 +93,26 @@ describe("a witnessed import with --add", () => {
   test("changed bytes are refused by the importer, and without it by the writers", async () => {
     await offer("b", ["1.0.0"], { main: "other" });
     await failureOf(run("npm", "--add", "--package", "b"), 9, /VERSION_EXISTS/);
-    await failureOf(run("npm", "--keep", "--patience", "4s", "--package", "b"), 3, /NOT_WITNESSED/);
+    await failureOf(run("npm", "--keep", "--package", "b"), 2, /would damage/);
+    const path = "b/-/b-1.0.0.tgz";
+    const local = await scanFile(join(work, "npm/b-1.0.0.tgz"));
+    const replacing = publishChanges({
+      trust: {
+        network: await loadGenesis(net.testnet.genesisFile),
+        verifier: new Ed25519Verifier(),
+      },
+      writers: [net.host("w0").http],
+      signer: (await loadKeyFile(net.testnet.publisherKey)).signer,
+      plan: {
+        tree: "npm",
+        baseHeight: 0,
+        changes: [{ path, leaf: local.leaf, expect: "anything" }],
+      },
+      local: new Map([[path, local]]),
+      source: { kind: "npm", url: `${upstream.url}/npm`, observers: 1 },
+      witnessTimeoutMs: 4000,
+    });
+    await assert.rejects(replacing, { code: "NOT_WITNESSED", message: /never replaced/ });
   });
 
   test("requirements.txt and pylock.toml choose versions", async () => {
@@ -105,7 +127,11 @@ describe("a witnessed import with --add", () => {
       await put(join(work, name), text);
       return run("pypi", "--add", "--lock", join(work, name));
     };
-    await outputOf(lock("requirements.txt", "# pinned\r\nC[x]==1 ; python_version > '3'\r\n"));
+    await put(join(work, "all/a.txt"), "--requirement=b.txt\n-r ../requirements.txt\n");
+    await put(join(work, "all/b.txt"), "# pinned\r\nC[x]==1 ; python_version > '3'\r\n");
+    await outputOf(lock("requirements.txt", "-r all/a.txt # the others\n"));
+    await failureOf(lock("requirements.txt", "-r absent.txt\n"), 1, /absent\.txt/);
+    await failureOf(run("pypi", "--suite", "stable"), 2, /--suite works with apt, and not/);
     const wheels = `[{ name = "c-2-py3-none-any.whl", hashes = { sha256 = "${sha256(wheelOf("c", "2"))}" } }]`;
     await outputOf(
       lock(

@@ -10,7 +10,7 @@ import {
 } from "../../../core/accountability/index.ts";
 import { Digest, isDigest, isPublicKey, toHex } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
-import { authHeaderFor } from "../../shared/http/index.ts";
+import { exchange } from "../../shared/http/index.ts";
 
 /** An HTTP response for a file, with the host's receipt if it sent a valid one. */
 export interface SignedResponse {
@@ -35,13 +35,20 @@ export async function requestSigned(
 ): Promise<SignedResponse> {
   const nonce = toHex(crypto.getRandomValues(new Uint8Array(16)));
   const accept = `smalti=();nonce="${nonce}";tag="${receiptTagV2}"`;
-  const response = await fetch(url, {
-    headers: { ...authHeaderFor(url), "accept-signature": accept },
-    redirect: "manual",
+  const response = await exchange(url, {
+    method: "GET",
+    headers: { "accept-signature": accept },
+    body: undefined,
+    timeoutMs: 0,
     signal: AbortSignal.timeout(60_000),
+    allowPrivate: true,
+    isIdempotent: true,
   });
-  const content = await hashBody(response.body ?? [], bytesMax);
-  const { status, headers } = response;
+  const content = await hashBody(response.body, bytesMax);
+  const status = response.statusCode;
+  const headers = new Headers(
+    Object.entries(response.headers).map(([name, value]) => [name, String(value)]),
+  );
   const height = Number(headers.get("smalti-height") ?? Number.NaN);
   const claim = parseClaim(headers, { trust, url, status, height, nonce });
   const signature = bytesMember(headers.get("signature"), "smalti");
@@ -56,7 +63,7 @@ export async function requestSigned(
 
 /** Returns the SHA-256 of a body. Stops reading, and returns `undefined`, as soon as it is longer than `bytesMax`. */
 async function hashBody(
-  body: AsyncIterable<Uint8Array> | readonly Uint8Array[],
+  body: AsyncIterable<Uint8Array>,
   bytesMax: number,
 ): Promise<Digest | undefined> {
   const hash = createHash("sha256");

@@ -1,7 +1,13 @@
 import { Agent, type AgentOptions, type ClientRequestArgs } from "node:http";
 import { createConnection, isIP, type Socket, type TcpNetConnectOpts } from "node:net";
 import type { Duplex } from "node:stream";
-import { chooseAddress, type DialOptions, dial, toLookupFunction } from "../../../io/dial/index.ts";
+import {
+  chooseAddress,
+  type DialOptions,
+  dial,
+  toLookupFunction,
+  trustedAuthorities,
+} from "../../../io/dial/index.ts";
 import { connectWithSharedBuffer } from "./shared-read-buffer.ts";
 
 /** Options of a request that also apply while it connects. Node passes them on to the agent. */
@@ -9,7 +15,9 @@ export interface DialLimits {
   readonly dialLimits: Pick<DialOptions, "timeoutMs" | "signal">;
 }
 
-type ConnectionOptions = ClientRequestArgs & TcpNetConnectOpts & DialLimits;
+type ConnectionOptions = ClientRequestArgs &
+  TcpNetConnectOpts &
+  DialLimits & { secureContext?: object };
 type OnConnection = (error: unknown, socket?: Duplex) => void;
 
 /** The methods of `Agent` that its type declarations omit or narrow. */
@@ -62,7 +70,7 @@ export function createHttpsAgent(HttpsAgent: typeof Agent, options: AgentOptions
       });
       return [{ address, family: isIP(address) }];
     });
-    return connectTls({ ...target, lookup });
+    return connectTls({ ...target, lookup, secureContext: trustedAuthorities() });
   };
   return pool;
 }

@@ -1,11 +1,12 @@
 import { pipeline, type Transform } from "node:stream";
 import { createBrotliDecompress, createGunzip, createInflate } from "node:zlib";
 import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
+import { authorityAdvice } from "../../../io/dial/index.ts";
 import { currentBandwidth, transferClock } from "../http/index.ts";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
 import { SourceError } from "./source-error.ts";
-import { http1Only, type SourceSsrfGuard } from "./ssrf-guard.ts";
+import { connectionOptions, http1Only, type SourceSsrfGuard } from "./ssrf-guard.ts";
 
 /** Idle timeout, milliseconds. */
 const idleTimeoutMs = 60_000;
@@ -115,8 +116,8 @@ export class ArchiveTransport {
             ...options,
             ...proxyOptions(proxy),
             ...http1Only,
-            requestTls: http1Only,
-            proxyTls: http1Only,
+            requestTls: connectionOptions("https:"),
+            proxyTls: connectionOptions("https:"),
             proxyTunnel: false,
           });
     this.#dispatchers.set(proxy ?? "", dispatcher);
@@ -167,13 +168,19 @@ function toSourceError(url: string, error: unknown): SourceError {
       `${url}: the proxy requires a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
     );
   const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
-  return transientCodes.test(code) ? new TransientError(detail) : new SourceError(detail);
+  return transientCodes.test(code)
+    ? new TransientError(detail)
+    : new SourceError(detail + authorityAdvice(code));
 }
 
 /** Time that a response may take whatever its length, milliseconds. */
 const graceMs = 60 * 60_000;
 /** Minimum average rate after that time, bytes per second. It bounds a source that sends forever. */
 const minBytesPerS = 1024;
+
+/** Whether a transfer has taken so long that it may never end. */
+export const isImplausiblySlow = (bytes: number, elapsedMs: number): boolean =>
+  elapsedMs > graceMs + (bytes / minBytesPerS) * 1000;
 
 /** Content codings that servers apply unrequested: name, decoder, and the file extensions of the same format. */
 const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
@@ -203,7 +210,7 @@ export async function* readBody(response: ArchiveResponse): AsyncGenerator<Buffe
     for await (const piece of body) {
       yield piece as Buffer;
       length += (piece as Buffer).length;
-      if (now() - startedMs > graceMs + (length / minBytesPerS) * 1000)
+      if (isImplausiblySlow(length, now() - startedMs))
         throw new SourceError(`it sends less than ${minBytesPerS} bytes a second`);
     }
   } catch (error) {

@@ -1,15 +1,10 @@
 import { createHash, type Hash } from "node:crypto";
-import { createReadStream } from "node:fs";
-import { type FileHandle, lstat, open } from "node:fs/promises";
+import { constants, createReadStream } from "node:fs";
+import { type FileHandle, lstat, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
 import { limits } from "../../../core/base/index.ts";
-import {
-  type ArchiveRequestOptions,
-  type ArchiveResponse,
-  readBody,
-  TransientError,
-} from "./archive-transport.ts";
 import type { PublishedFile } from "./published-files.ts";
+import type { Sink } from "./resumption.ts";
 import { OtherBytesError, SourceError } from "./source-error.ts";
 
 /** Expected properties of a download. */
@@ -86,93 +81,121 @@ interface DownloadOptions {
   readonly onBytes: (bytes: number) => void;
 }
 
-/** A download in progress. It may span several responses: an interrupted transfer resumes where it stopped. */
-export class Download {
+/** Bytes after which a download without a hash records how far it has come. */
+const recordedEveryBytes = 16 * 1024 * 1024;
+
+/** A download into a file. It continues what an interrupted run has left there. */
+export class Download implements Sink {
+  length = 0;
+  validator: string | undefined;
+  readonly isVerified: boolean;
   readonly #options: DownloadOptions;
+  readonly #file: string;
+  /** For bytes without a hash: the file that says how many of them are durable, and of which version. */
+  readonly #record: string;
   readonly #handle: FileHandle;
   #hash: Hash;
-  #length = 0;
-  /** Strong entity tag of the bytes so far. Only a range with the same tag continues them (RFC 9110 §15.3.7.3). */
-  #etag: string | undefined;
+  #recordedLength = 0;
 
-  private constructor(handle: FileHandle, options: DownloadOptions) {
+  private constructor(file: string, handle: FileHandle, options: DownloadOptions) {
+    this.#file = file;
+    this.#record = `${file}.validator`;
     this.#handle = handle;
     this.#options = options;
     this.#hash = this.#newHash();
+    this.isVerified = strongestHash(options.expected) !== undefined;
   }
 
   static async open(file: string, options: DownloadOptions): Promise<Download> {
     refuseTooLarge(options.url, options.expected.size ?? 0);
-    return new Download(await open(file, "w"), options);
-  }
-
-  /** Number of bytes written so far. */
-  get length(): number {
-    return this.#length;
-  }
-
-  /** Drops the entity tag, so that the next request is for the whole file. */
-  disableResume(): void {
-    this.#etag = undefined;
-  }
-
-  /** Options for the next request: only the remaining range, if the server can tell whether the file is unchanged. */
-  get requestOptions(): ArchiveRequestOptions {
-    if (this.#etag === undefined || this.#length === 0) return {};
-    return { headers: { range: `bytes=${this.#length}-`, "if-range": this.#etag } };
-  }
-
-  /** Writes the body of a response. Throws {@link TransientError} if it is interrupted. */
-  async receive(response: ArchiveResponse): Promise<void> {
-    const { statusCode, headers, body } = response;
-    const etag = typeof headers["etag"] === "string" ? headers["etag"] : undefined;
-    if (statusCode === 206 && !this.#continues(headers["content-range"], etag)) {
-      this.#etag = undefined;
-      await body.dump();
-      throw new TransientError(
-        `${this.#options.url} returned a range other than the requested one`,
-      );
-    }
-    if (statusCode !== 206) await this.#restart(etag, headers["content-encoding"] !== undefined);
-    for await (const piece of readBody(response)) {
-      // Inside the loop, so that the error also ends the response.
-      refuseTooLarge(this.#options.url, Number(headers["content-length"]));
-      await this.#append(piece);
+    const handle = await open(file, constants.O_RDWR | constants.O_CREAT);
+    const download = new Download(file, handle, options);
+    try {
+      await download.#readEarlierBytes();
+      return download;
+    } catch (error) {
+      await handle.close();
+      throw error;
     }
   }
 
-  #continues(range: string | string[] | undefined, etag: string | undefined): boolean {
-    return etag === this.#etag && String(range).startsWith(`bytes ${this.#length}-`);
+  async #readEarlierBytes(): Promise<void> {
+    const { size } = await this.#handle.stat();
+    if (size === 0) return;
+    if (this.isVerified) {
+      await pipeline(createReadStream(this.#file), async (pieces) => {
+        for await (const piece of pieces) this.#hash.update(piece);
+      });
+      this.length = size;
+      return;
+    }
+    const record = await readFile(this.#record, "utf8").catch(() => "");
+    const [, length = 0, validator] = /^(\d+) ([ -~]+)\n$/.exec(record) ?? [];
+    this.length = Number(length) <= size ? Number(length) : 0;
+    this.#recordedLength = Number(length);
+    this.validator = validator;
+    await this.#handle.truncate(this.length);
   }
 
-  async #restart(etag: string | undefined, isEncoded: boolean): Promise<void> {
-    await this.#handle.truncate(0);
-    this.#length = 0;
+  async restart(validator: string | undefined, announcedBytes: number): Promise<void> {
+    refuseTooLarge(this.#options.url, announcedBytes);
+    await this.#removeRecord();
+    if (this.length > 0) await this.#handle.truncate(0);
+    this.length = 0;
+    this.validator = validator;
     this.#hash = this.#newHash();
-    const isResumable = !isEncoded && etag?.startsWith("W/") === false;
-    this.#etag = isResumable ? etag : undefined;
   }
 
-  async #append(piece: Buffer): Promise<void> {
+  async append(piece: Buffer): Promise<void> {
     const max = this.#options.expected.size ?? this.#options.expected.max ?? limits.blobBytesMax;
-    if (this.#length + piece.length > max)
+    if (this.length + piece.length > max)
       throw new OtherBytesError(`${this.#options.url} is longer than ${max} bytes`);
-    await this.#handle.write(piece, 0, piece.length, this.#length);
+    // A full disk shortens one write, and fails only the next one.
+    for (let done = 0; done < piece.length;) {
+      const written = await this.#handle.write(
+        piece,
+        done,
+        piece.length - done,
+        this.length + done,
+      );
+      done += written.bytesWritten;
+    }
     this.#hash.update(piece);
-    this.#length += piece.length;
+    this.length += piece.length;
     this.#options.onBytes(piece.length);
+    if (this.length >= this.#recordedLength + recordedEveryBytes) await this.keep();
   }
 
-  /** Throws {@link SourceError} if its content is not as expected. */
-  check(): void {
+  /** Gives the file its name. Throws {@link OtherBytesError} if its content is not as expected. */
+  async finish(destination: string): Promise<void> {
     const { size } = this.#options.expected;
-    if (size !== undefined && this.#length !== size)
-      throw new OtherBytesError(`${this.#options.url} has ${this.#length} bytes, not ${size}`);
+    if (size !== undefined && this.length !== size)
+      throw new OtherBytesError(`${this.#options.url} has ${this.length} bytes, not ${size}`);
     const expectedHash = strongestHash(this.#options.expected);
-    if (expectedHash !== undefined && this.#hash.digest("hex") !== expectedHash.hex)
+    if (expectedHash !== undefined && this.#hash.copy().digest("hex") !== expectedHash.hex)
       throw new OtherBytesError(
         `${this.#options.url} does not match the hash in its index; the archive may be updating`,
       );
+    await this.#removeRecord();
+    await rename(this.#file, destination);
+  }
+
+  /** Lets the next run continue with the bytes so far. */
+  async keep(): Promise<void> {
+    if (this.isVerified || this.validator === undefined) return;
+    await this.#handle.sync();
+    this.#recordedLength = this.length;
+    await writeFile(this.#record, `${this.length} ${this.validator}\n`);
+  }
+
+  async discard(): Promise<void> {
+    await this.#removeRecord();
+    await rm(this.#file, { force: true });
+  }
+
+  async #removeRecord(): Promise<void> {
+    if (this.#recordedLength > 0) await rm(this.#record, { force: true });
+    this.#recordedLength = 0;
   }
 
   close(): Promise<void> {

@@ -22,6 +22,7 @@ export {
   type SourceSpec,
   sourceKinds,
 } from "./open.ts";
+export { proxyOf } from "./proxy.ts";
 export { PublishedFiles } from "./published-files.ts";
 export type { Project, ProjectFile } from "./pypi/pypi-page.ts";
 export { pageKinds, writePage } from "./pypi/pypi-page.ts";

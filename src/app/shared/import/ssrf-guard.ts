@@ -1,12 +1,18 @@
 import { isIP } from "node:net";
 import { buildConnector } from "undici";
-import { resolver, toLookupFunction } from "../../../io/dial/index.ts";
+import { resolver, toLookupFunction, trustedAuthorities } from "../../../io/dial/index.ts";
 import { isPrivateAddress, publicOnlyLookup } from "../http/index.ts";
 import { authorizationOf, type Login } from "./login.ts";
 import { SourceError } from "./source-error.ts";
 
 /** With HTTP/2, undici takes a response that the server has cancelled for a complete one. */
 export const http1Only = { allowH2: false } as const;
+
+/** The options of a connection by a protocol, such as `https:`. */
+export const connectionOptions = (protocol: string): buildConnector.BuildOptions => ({
+  ...http1Only,
+  ...(protocol === "https:" && { secureContext: trustedAuthorities() }),
+});
 
 /** Returns `host:port` as used for connections. */
 function hostAndPort({ hostname, port, protocol }: URL | buildConnector.Options): string {
@@ -66,19 +72,15 @@ export class SourceSsrfGuard {
 
   /** Connector for an HTTP client. It checks every connection after name resolution. */
   get connector(): buildConnector.connector {
-    const unrestricted = buildConnector({
-      ...http1Only,
-      lookup: toLookupFunction(resolver.trusted),
-    });
-    const publicOnly = buildConnector({
-      ...http1Only,
-      lookup: publicOnlyLookup(resolver.untrusted, privateAddressError),
-    });
+    const unrestricted = toLookupFunction(resolver.trusted);
+    const publicOnly = publicOnlyLookup(resolver.untrusted, privateAddressError);
     return (options, done) => {
-      if (this.#allowed.has(hostAndPort(options))) return unrestricted(options, done);
+      const isAllowed = this.#allowed.has(hostAndPort(options));
       const address = options.hostname.replace(/^\[(.*)\]$/, "$1");
-      if (isPrivateAddress(address)) return void done(privateAddressError(address), null);
-      return publicOnly(options, done);
+      if (!isAllowed && isPrivateAddress(address))
+        return void done(privateAddressError(address), null);
+      const lookup = isAllowed ? unrestricted : publicOnly;
+      return buildConnector({ ...connectionOptions(options.protocol), lookup })(options, done);
     };
   }
 }

@@ -1,3 +1,4 @@
+import { hash } from "node:crypto";
 import type { Stats } from "node:fs";
 import { lstat, mkdir, open, readdir, readFile, rename, rm, rmdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -66,6 +67,7 @@ export class Staging {
   ): Promise<Staging> {
     await rm(join(directory, "unfinished"), { recursive: true, force: true });
     await mkdir(join(directory, "unfinished"), { recursive: true });
+    await mkdir(join(directory, "partial"), { recursive: true });
     await mkdir(join(directory, "tree"), { recursive: true });
     // An interrupted import may have staged another version of a published file.
     if (published.files.size > 0) await forgetStaged(published, join(directory, "tree"));
@@ -86,6 +88,11 @@ export class Staging {
     const names = parsePath(path);
     if (!names.ok) throw new SourceError(`the source has an invalid path: ${names.error.detail}`);
     return join(this.tree, path);
+  }
+
+  /** Returns the file for an unfinished download, which outlasts a failed run. `identity` tells its versions apart. */
+  partial(path: string, identity: readonly string[]): string {
+    return join(this.#directory, "partial", hash("sha256", JSON.stringify([path, ...identity])));
   }
 
   /** Whether this run has found the path at the source. */
@@ -180,6 +187,7 @@ export class Staging {
   /** Removes files that the source no longer has, and saves the validators. */
   async finish(): Promise<string> {
     await prune(this.tree, this.#kept);
+    await prune(join(this.#directory, "partial"), new Set());
     for (const path of this.#published.files.keys())
       if (!this.#kept.has(path)) this.#published.forget(path);
     this.#published.offer(await this.#disposable());

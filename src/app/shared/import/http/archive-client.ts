@@ -1,15 +1,12 @@
-import { createHash } from "node:crypto";
 import { utimes } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest, encodePath } from "../../../../core/base/index.ts";
-import { readAll } from "../../http/index.ts";
 import {
   type ArchiveRequestOptions,
   type ArchiveResponse,
   ArchiveTransport,
   concurrentRequestsMax,
   DirectoryError,
-  readBody,
   TransientError,
 } from "../archive-transport.ts";
 import {
@@ -21,6 +18,8 @@ import {
   strongestHash,
 } from "../download.ts";
 import type { Validator } from "../published-files.ts";
+import { isSettled, Resumption, type Sink } from "../resumption.ts";
+import { digestSink, memorySink } from "../sinks.ts";
 import {
   type Claim,
   contentMismatch,
@@ -30,7 +29,7 @@ import {
   missingAtSource,
   unexpectedPath,
 } from "../source.ts";
-import { SourceError } from "../source-error.ts";
+import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
 
@@ -38,12 +37,8 @@ export { concurrentRequestsMax, DirectoryError, type ExpectedContent };
 
 /** Attempts after which a request fails, if none of them made progress. */
 const attemptsMax = 4;
-/** Bytes by which an interrupted transfer must have grown to count as progress. */
-const progressBytes = 1024 * 1024;
 /** Longest delay after the first attempt, milliseconds. Jitter shortens each delay by up to half. */
 const firstDelayMs = 500;
-/** Age in milliseconds from which a file's date distinguishes it from later versions. */
-const settledMs = 2000;
 /** Delays longer than this many milliseconds are reported to the user. */
 const reportedDelayMs = 10_000;
 /** Longest `Retry-After` that an import accepts, milliseconds. */
@@ -88,7 +83,7 @@ export class ArchiveClient {
   }
 
   /** Retries `work` after transient failures. The attempt count restarts whenever `progressed` returns true. */
-  async #withRetries<T>(work: () => Promise<T>, progressed = (): boolean => false): Promise<T> {
+  async #withRetries<T>(work: () => Promise<T>, progressed: () => boolean): Promise<T> {
     const backoff = new Backoff({ firstMs: firstDelayMs, maxMs: this.#waitMsMax });
     for (let attempt = 1; ; attempt++) {
       try {
@@ -115,20 +110,41 @@ export class ArchiveClient {
     await sleep(delayMs);
   }
 
+  /** The gate for all bodies: it resumes for as long as bytes arrive. Returns the last response, as {@link #get} does. */
+  #transfer(
+    url: string,
+    sink: Sink,
+    options: ArchiveRequestOptions = {},
+  ): Promise<ArchiveResponse | undefined> {
+    const resumption = new Resumption(sink);
+    const attempt = async (): Promise<ArchiveResponse | undefined> => {
+      const range = resumption.headers;
+      const headers = { ...options.headers, ...range };
+      const response = await this.#get(url, { ...options, headers }).catch((error: unknown) => {
+        if (options.isFile === true && this.#isMissing(url, error)) return undefined;
+        if (!(error instanceof StatusError) || error.status !== 416) throw error;
+        // The requested range does not exist.
+        resumption.startOver();
+        throw new TransientError(error.message);
+      });
+      if (response !== undefined) await resumption.receive(response);
+      return response;
+    };
+    return this.#withRetries(attempt, () => resumption.hasProgressed());
+  }
+
   /** Fetches a document of at most `max` bytes. */
-  fetchDocument(
+  async fetchDocument(
     url: string,
     max: number,
     headers: Readonly<Record<string, string>> = {},
   ): Promise<Document | undefined> {
-    return this.#withRetries(async () => {
-      const response = await this.#get(url, { headers });
-      if (response === undefined) return undefined;
-      const bytes = await readAll(readBody(response), max, url);
-      this.#progress.onBytes?.(bytes.length);
-      const [type = ""] = String(response.headers["content-type"] ?? "").split(";", 1);
-      return { bytes, type: type.trim().toLowerCase(), url: response.url };
-    });
+    const sink = memorySink(url, max);
+    const response = await this.#transfer(url, sink, { headers });
+    if (response === undefined) return undefined;
+    this.#progress.onBytes?.(sink.length);
+    const [type = ""] = String(response.headers["content-type"] ?? "").split(";", 1);
+    return { bytes: sink.bytes(), type: type.trim().toLowerCase(), url: response.url };
   }
 
   /**
@@ -157,8 +173,9 @@ export class ArchiveClient {
       staging.keep(path);
       return true;
     }
+    const partial = staging.partial(path, [url, ...checkedHashes(expected)]);
     const exists = await staging.writeFile(path, (temporary) =>
-      this.#save(url, temporary, expected),
+      this.#save(url, { partial, temporary }, expected),
     );
     if (!exists) return false;
     staging.keep(path, checkedHashes(expected));
@@ -178,49 +195,34 @@ export class ArchiveClient {
     );
   }
 
-  /** Writes a resource to a file, and returns its validators; `undefined` if it does not exist. */
+  /** Writes a resource to the file `temporary`, and returns its validators; `undefined` if it does not exist. */
   async #save(
     url: string,
-    temporary: string,
+    files: { readonly partial: string; readonly temporary: string },
     expected: ExpectedContent,
   ): Promise<Validator | undefined> {
     const onBytes = (bytes: number): void => this.#progress.onBytes?.(bytes);
-    const download = await Download.open(temporary, { url, expected, onBytes });
-    let bestLength = 0;
-    const progressed = (): boolean => {
-      const hasGrown = download.length >= bestLength + progressBytes;
-      if (hasGrown) bestLength = download.length;
-      return hasGrown;
-    };
+    const download = await Download.open(files.partial, { url, expected, onBytes });
+    const hasEarlierBytes = download.length > 0;
     try {
-      const finalResponse = await this.#withRetries(async () => {
-        const options = { ...download.requestOptions, isFile: true };
-        const response = await this.#get(url, options).catch((error: unknown) => {
-          if (this.#isMissing(url, error)) return undefined;
-          if (!(error instanceof StatusError) || error.status !== 416) throw error;
-          // The requested range does not exist.
-          download.disableResume();
-          throw new TransientError(error.message);
-        });
-        if (response !== undefined) await download.receive(response);
-        return response;
-      }, progressed);
-      if (finalResponse === undefined) return undefined;
-      download.check();
-      const { etag, modified } = validatorsOf(finalResponse);
+      const response = await this.#transfer(url, download, { isFile: true });
+      if (response === undefined) return void (await download.discard());
+      await download.finish(files.temporary);
+      const { etag, modified } = validatorsOf(response);
       const modifiedMs = Date.parse(modified ?? "");
-      if (!Number.isNaN(modifiedMs)) await utimes(temporary, new Date(), new Date(modifiedMs));
-      const size = download.length;
-      // Within the same second, the file may change once more under the same date (RFC 9110 §8.8.2.2). Many servers make
-      // the entity tag from the date too.
-      const isSettled = !(
-        Date.parse(String(finalResponse.headers["date"])) - modifiedMs <
-        settledMs
-      );
-      return isSettled ? { etag, modified, size } : { size };
+      if (!Number.isNaN(modifiedMs))
+        await utimes(files.temporary, new Date(), new Date(modifiedMs));
+      // Many servers make the entity tag from the date too.
+      return { ...(isSettled(response) && { etag, modified }), size: download.length };
+    } catch (error) {
+      const isInterrupted = error instanceof SourceError && !(error instanceof OtherBytesError);
+      await (isInterrupted ? download.keep() : download.discard());
+      // What an earlier run has left may be damaged.
+      if (!(hasEarlierBytes && error instanceof OtherBytesError)) throw error;
     } finally {
       await download.close();
     }
+    return this.#save(url, files, expected);
   }
 
   /** Object stores return 403 for a missing file, unless the client may list the bucket. */
@@ -233,22 +235,17 @@ export class ArchiveClient {
   }
 
   /** Returns the SHA-256 of the resource. Stops reading soon after `max` bytes. */
-  fetchDigest(
+  async fetchDigest(
     url: string,
     max: number,
   ): Promise<{ readonly digest: Digest; readonly size: number } | undefined> {
-    return this.#withRetries(async () => {
-      const response = await this.#get(url);
-      if (response === undefined) return undefined;
-      const hash = createHash("sha256");
-      let size = 0;
-      for await (const piece of readBody(response)) {
-        size += piece.length;
-        hash.update(piece);
-        if (size > max) break;
-      }
-      return { digest: hash.digest("hex") as Digest, size };
-    });
+    const sink = digestSink(url, max);
+    try {
+      if ((await this.#transfer(url, sink)) === undefined) return undefined;
+    } catch (error) {
+      if (sink.length <= max) throw error;
+    }
+    return { digest: sink.digest(), size: sink.length };
   }
 
   /** Compares each claim with the resource at `urlOf(path)`. */

@@ -1,6 +1,8 @@
 // Reads pip's requirements files with pinned versions, `pylock.toml` (PEP 751) and `uv.lock`. Markers are ignored, so a
 // mirror has the packages of all platforms.
 
+import { realpath } from "node:fs/promises";
+import { dirname, resolve } from "node:path";
 import { parse } from "smol-toml";
 import * as v from "valibot";
 import { messageOf } from "../../../../core/base/index.ts";
@@ -76,12 +78,38 @@ const ignoredOption =
 const pinned = /^([a-z0-9][\w.-]*)\s*(?:\[[^\]]*\]\s*)?===?\s*([\w.!+-]+)\s*(;.*)?$/i;
 const hashOption = /\s--hash[= ]sha256:([0-9a-f]{64})\b/gi;
 
-function readRequirements(text: string, onNote: Note): readonly LockedProject[] {
-  const lines = text
+const includeOption = /^(?:-r\s*|--requirement[=\s]\s*)(?:"(.+)"|'(.+)'|(\S+))$/;
+
+const linesOf = (text: string): readonly string[] =>
+  text
     .replace(/(^|[ \t])#.*/gm, "")
     .replace(/\\\r?\n/g, " ")
     .split(/[\r\n]/)
     .map((line) => line.trim());
+
+/** Returns the lines of a requirements file, and of those that it includes with `-r`. Each file counts once. */
+async function withIncluded(
+  file: string,
+  text: string,
+  seen: Set<string>,
+): Promise<readonly string[]> {
+  seen.add(await realpath(file).catch(() => file));
+  const parts: (readonly string[])[] = [];
+  for (const line of linesOf(text)) {
+    const name = includeOption.exec(line)?.slice(1).join("");
+    if (name?.includes("://"))
+      throw new SourceError(
+        `${JSON.stringify(withoutPassword(line))} names a URL; download that file, and include it by its path`,
+      );
+    const other = name && resolve(dirname(file), name);
+    if (!other) parts.push([line]);
+    else if (!seen.has(await realpath(other)))
+      parts.push(await withIncluded(other, await readUserText(other), seen));
+  }
+  return parts.flat();
+}
+
+function readRequirements(lines: readonly string[], onNote: Note): readonly LockedProject[] {
   return lines
     .filter((line) => line !== "" && !ignoredOption.test(line))
     .flatMap((line) => {
@@ -104,15 +132,20 @@ function readRequirements(text: string, onNote: Note): readonly LockedProject[] 
 
 const withoutPassword = (line: string): string => line.replace(/\/\/[^/]*@/, "//").slice(0, 100);
 
+async function readAnyLock(file: string, onNote: Note): Promise<readonly LockedProject[]> {
+  const text = await readUserText(file);
+  if (file.endsWith(".toml")) return readPylock(text, onNote);
+  if (/^\[\[package\]\]/m.test(text)) return readUvLock(text, onNote);
+  return readRequirements(await withIncluded(file, text, new Set()), onNote);
+}
+
 /** Reads a lock file. Throws {@link SourceError}. */
 export async function readPythonLock(
   file: string,
   onNote: Note,
 ): Promise<readonly LockedProject[]> {
   try {
-    const text = await readUserText(file);
-    const readOther = /^\[\[package\]\]/m.test(text) ? readUvLock : readRequirements;
-    const locked = (file.endsWith(".toml") ? readPylock : readOther)(text, onNote);
+    const locked = await readAnyLock(file, onNote);
     return locked.map(({ name, version, hashes }) => ({
       name: normaliseName(name),
       version,

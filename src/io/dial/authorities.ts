@@ -1,0 +1,23 @@
+import type { SecureContext } from "node:tls";
+
+let context: SecureContext | undefined;
+
+/**
+ * Returns the context for every HTTPS request. Besides Node's certificate authorities it trusts those of the system, or
+ * those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name, as curl does. Reading them takes tens of milliseconds, so call it
+ * only for such a request.
+ */
+export function trustedAuthorities(): SecureContext {
+  const { createSecureContext, getCACertificates } = process.getBuiltinModule("node:tls");
+  context ??= createSecureContext({
+    ca: [...new Set([...getCACertificates("default"), ...getCACertificates("system")])],
+  });
+  return context;
+}
+
+/** Returns what to do about an error, if it says that a certificate has no trusted issuer; otherwise an empty text. */
+export function authorityAdvice(code: string): string {
+  return /^(UNABLE_TO_(GET_ISSUER_CERT|VERIFY_LEAF)|(DEPTH_ZERO_)?SELF_SIGNED_CERT)/.test(code)
+    ? "; if a private authority has issued the certificate, add it to the system's store, or name its file in SSL_CERT_FILE"
+    : "";
+}
