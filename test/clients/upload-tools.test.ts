@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { type AddressInfo, connect } from "node:net";
+import { type AddressInfo, connect, createServer as createTcpServer } from "node:net";
 import { dirname } from "node:path";
 import { before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -114,7 +114,11 @@ describe("add --run", () => {
     const add = (command: string, more = {}) =>
       shell(`${project("1.0.0", more)}\nsmalti add none --run '${command}'`);
     const stranger = 'curl -s -X PUT -d {} -H "authorization: Bearer x" "$SMALTI_REGISTRY"a >&2';
-    await failureOf(add(stranger), 1, /only the token of its run.*uploaded nothing/s);
+    await failureOf(
+      add(`${stranger}; npm publish`),
+      1,
+      /only the token of its run.*NOT_PERMITTED/s,
+    );
     await failureOf(
       add('npm publish && test -n "$SMALTI_KEY"'),
       1,
@@ -151,7 +155,9 @@ describe("add --run", () => {
       ),
     );
     for (const [tool, publish] of tools) {
-      const { code, stderr } = await shell(`smalti add elsewhere --run 'cd m; ${publish}'`);
+      const { code, stderr } = await shell(
+        `smalti add elsewhere --allow-host 127.0.0.1 --run 'cd m; ${publish}'`,
+      );
       assert.deepEqual([code, requests], [1, 0], `${tool}: ${stderr}`);
     }
     const direct = `printf '%s\\n' 'npmScopes: {s: {npmPublishRegistry: "${old}", npmAuthToken: x}}' 'networkSettings: {"127.0.0.1": {httpProxy: ""}}' > .yarnrc.yml`;
@@ -207,9 +213,21 @@ describe("add --run", () => {
     for (const name of [host, "127.0.0.1"])
       assert.equal(await outputOf(shell(add(site, `--allow-host ${name}`))), "plaintunnel");
     for (const name of ["127.0.0.1:9", "localhost"])
-      await failureOf(shell(add(site, `--allow-host ${name}`)), 1, /add --allow-host 127.0.0.1:/);
+      await failureOf(shell(add(site, `--allow-host ${name}`)), 1, /add --allow-host 127.0.0.1\b/);
     await failureOf(shell(add(site, `--allow-host ${site}`)), 2, /takes HOST or HOST:PORT/);
     await failureOf(shell("smalti add allowed a.deb --allow-host a"), 2, /only to the command/);
+
+    const odd = createTcpServer((socket) =>
+      socket.once("data", () => socket.end("HTTP/1.1 099 x\r\n\r\n")),
+    );
+    await once(odd.listen(0, "127.0.0.1"), "listening");
+    t.after(() => odd.close());
+    const oddSite = `http://127.0.0.1:${(odd.address() as AddressInfo).port}`;
+    await failureOf(
+      shell(add(oddSite, "--allow-host 127.0.0.1")),
+      1,
+      /cannot forward.*exit code 22/s,
+    );
 
     const seen: string[] = [];
     const proxy = createServer((request, response) => {
@@ -238,10 +256,17 @@ describe("add --run", () => {
 
   test("uploads that a command leaves in the background are added too", async () => {
     const shell = await user();
-    const job = "mkfifo go; (read x < go; npm publish) & (echo > go) &";
+    const job = "exec 3>&1; mkfifo go; (read x < go; npm publish) & (echo > go) &";
     await outputOf(shell(`${project("1.0.0")}\nsmalti add late --run '${job}'`));
     assert.equal(await shown("late"), "1.0.0");
     await failureOf(shell("smalti add late --run 'pnpm publish --no-proxy=a'"), 2, /remove that/);
+  });
+
+  test("the user's own settings of npm still apply", async () => {
+    const settings = "printf 'tag=next\\nregistry=http://127.0.0.1:9/\\n' > ~/.npmrc";
+    const shell = await user();
+    await outputOf(shell(`${settings}\n${project("1.0.0")}\nsmalti add own --run 'npm publish'`));
+    assert.equal(await shown("own"), "1.0.0 next");
   });
 
   test("deprecations at the same time do not undo each other", async () => {

@@ -31,7 +31,7 @@ function drawRequest(random: Prng): UploadRequest {
     { kind: "tag", version, tag },
     { kind: "untag", tag: "next" },
     { kind: "deprecate", version, message: pick(["old", ""]) },
-    pick<UploadRequest>([{ kind: "stranger" }, { kind: "stranger" }, { kind: "elsewhere" }]),
+    pick<UploadRequest>([{ kind: "stranger" }, { kind: "elsewhere" }]),
   ]);
 }
 
@@ -56,7 +56,6 @@ function apply({ builds, tags, deprecations }: Model, request: UploadRequest): b
       deprecations.set(request.version, request.message);
       return builds.has(`n ${request.version}`);
     case "stranger":
-      return true;
     case "elsewhere":
       return false;
   }

@@ -1,6 +1,7 @@
-// Points npm, pnpm, Yarn, twine and uv at the temporary registry, and makes it the proxy of every program.
+// Points npm, pnpm, Yarn, twine and uv at the temporary registry, and every program at a proxy that guards it.
 
 import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import { CodedError, shellQuote } from "../../../core/base/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
@@ -20,6 +21,16 @@ async function configuredScopes(): Promise<readonly string[]> {
   return scopes;
 }
 
+/** The lines of the user's `.npmrc`, such as `tag` or `ignore-scripts`, without registries, logins and proxies. */
+async function userSettings(): Promise<readonly string[]> {
+  const [, file] =
+    Object.entries(process.env).find(([name]) => /^npm_config_userconfig$/i.test(name)) ?? [];
+  const lines = (await textOf(file ?? join(homedir(), ".npmrc"))).split(/\r?\n/);
+  return lines.filter(
+    (line) => /^\s*[a-z][\w-]*\s*=/i.test(line) && !/^[^=]*(registry|proxy)/i.test(line),
+  );
+}
+
 /** No variable overrides this setting. */
 async function refuseFixedRegistry(): Promise<void> {
   const { publishConfig } = Object(parseLeniently(await textOf("package.json")));
@@ -33,23 +44,26 @@ async function refuseFixedRegistry(): Promise<void> {
 
 /**
  * Debian's sh drops the variables of scopes, and many tools start through it. A project's files can override the proxy of
- * npm and Yarn, so their sockets reach only the registry, which learns of each other attempt.
+ * npm and Yarn, so their sockets reach only the registry and their proxy, which learns of each other attempt.
  */
-const preloadScript = (scopes: object, port: string): string => `
+const preloadScript = (
+  scopes: object,
+  { registry, proxy }: Readonly<Record<"registry" | "proxy", URL>>,
+): string => `
 Object.assign(process.env, ${JSON.stringify(scopes)});
 const fs = require("node:fs");
 const [, main = ""] = process.argv;
-if ([main, fs.existsSync(main) && fs.realpathSync(main)].some((one) => /(npm|yarn)[^/]*$/.test(one))) {
+if ([main, fs.existsSync(main) && fs.realpathSync(main)].some((one) => /\\/(npm(-cli)?|yarn(pkg|-[\\w.-]+)?)(\\.c?js)?$/.test(one))) {
   const { Socket } = require("node:net");
   const { connect } = Socket.prototype;
   Socket.prototype.connect = function (...args) {
     const [first, host] = args.flat();
     const to = typeof first === "object" ? first : isNaN(first) ? { path: first } : { port: first, host };
     const address = (typeof to.host === "string" ? to.host : "localhost") + ":" + to.port;
-    if (to.path || address === "127.0.0.1:${port}") return connect.apply(this, args);
+    if (to.path || ["${registry.host}", "${proxy.host}"].includes(address)) return connect.apply(this, args);
     this.connecting = true;
     connect
-      .call(new Socket(), ${port}, "127.0.0.1")
+      .call(new Socket(), ${proxy.port}, "127.0.0.1")
       .on("error", () => undefined)
       .on("close", () => this.destroy())
       .resume()
@@ -73,12 +87,15 @@ exec uv "$@"
 /** With an empty list of exceptions, some tools would take the one of their configuration files. */
 const noException = "none.invalid";
 
-/** Whatever names another registry, and however a tool is started, its request arrives at the temporary one. */
-const proxyVariables = (url: string): NodeJS.ProcessEnv => ({
-  http_proxy: url,
-  HTTP_PROXY: url,
-  https_proxy: url,
-  HTTPS_PROXY: url,
+/** The addresses of the proxy for npm, pnpm and Yarn, and of that for all other programs. */
+type Proxies = Readonly<Record<"npm" | "general", string>>;
+
+/** Whatever names another registry, and however a tool is started, its request arrives at one of the proxies. */
+const proxyVariables = ({ general, npm: url }: Proxies): NodeJS.ProcessEnv => ({
+  http_proxy: general,
+  HTTP_PROXY: general,
+  https_proxy: general,
+  HTTPS_PROXY: general,
   no_proxy: noException,
   NO_PROXY: noException,
   npm_config_proxy: url,
@@ -98,7 +115,11 @@ const proxyVariables = (url: string): NodeJS.ProcessEnv => ({
 
 /** Returns the environment of a command, and writes npm's settings into `directory`. Throws USAGE. */
 export async function clientEnvironment(
-  { url, token }: { readonly url: string; readonly token: string },
+  {
+    url,
+    token,
+    proxies,
+  }: { readonly url: string; readonly token: string; readonly proxies: Proxies },
   {
     directory,
     secretVariable,
@@ -106,19 +127,30 @@ export async function clientEnvironment(
 ): Promise<NodeJS.ProcessEnv> {
   await refuseFixedRegistry();
   const npmrc = join(directory, "npmrc");
-  await writeFile(npmrc, `registry=${url}\n${url.replace("http:", "")}:_authToken=${token}\n`);
+  const settings = [
+    ...(await userSettings()),
+    `registry=${url}`,
+    `${url.replace("http:", "")}:_authToken=${token}`,
+  ];
+  await writeFile(npmrc, `${settings.join("\n")}\n`);
   const configured = await configuredScopes();
   const scopes = configured.map((scope) => [`npm_config_${scope}:registry`, url]);
   const logins = ["@", ...configured].map((scope) => [scope, { authToken: token }]);
   const preload = join(directory, "preload.cjs");
-  await writeFile(preload, preloadScript(Object.fromEntries(scopes), new URL(url).port));
+  await writeFile(
+    preload,
+    preloadScript(Object.fromEntries(scopes), {
+      registry: new URL(url),
+      proxy: new URL(proxies.npm),
+    }),
+  );
   await writeUvWrapper(join(directory, "bin"));
   const inherited = Object.entries(process.env).filter(
     ([name]) => !withheld.test(name) && name !== secretVariable,
   );
   return {
     ...Object.fromEntries(inherited),
-    ...proxyVariables(url),
+    ...proxyVariables(proxies),
     ...Object.fromEntries(scopes),
     NODE_OPTIONS: `--require ${JSON.stringify(preload)} ${process.env["NODE_OPTIONS"] ?? ""}`,
     PATH: `${join(directory, "bin")}:${process.env["PATH"]}`,

@@ -2,10 +2,11 @@ import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { isatty } from "node:tty";
-import { CodedError, hasCode } from "../../../core/base/index.ts";
+import { CodedError, hasCode, messageOf, shellQuote } from "../../../core/base/index.ts";
 import type { Additions, RepositoryFiles } from "../repository/index.ts";
 import { allowedHosts } from "./allowed-hosts.ts";
 import { clientEnvironment } from "./client-environment.ts";
+import { startProxy } from "./proxy-server.ts";
 import { startRegistry } from "./registry-server.ts";
 import { Uploads } from "./uploads.ts";
 
@@ -39,16 +40,7 @@ export async function collectUploads(
     );
   const isAllowed = allowedHosts(options.allowHosts ?? []);
   const uploads = new Uploads(repository, options);
-  const token = randomBytes(24).toString("hex");
-  const registry = await startRegistry(uploads, { token, isAllowed, warn: options.warn });
-  try {
-    const env = await clientEnvironment({ url: registry.url, token }, options);
-    await runShell(command, env, options);
-  } finally {
-    await registry.close();
-  }
-  // A script may go on after an error.
-  if (registry.refusal() !== undefined) throw registry.refusal();
+  await runAgainst(uploads, { command, isAllowed }, options);
   const { additions } = uploads;
   if (additions.packages.length + (additions.amendments?.size ?? 0) > 0) return additions;
   if (!options.skipExisting)
@@ -59,6 +51,77 @@ export async function collectUploads(
   options.warn("note: the command has uploaded nothing to the temporary registry");
   return additions;
 }
+
+/** Runs a command with a registry and its proxies. Throws their first refusal, since a script may go on after an error. */
+async function runAgainst(
+  uploads: Uploads,
+  {
+    command,
+    isAllowed,
+  }: { readonly command: string; readonly isAllowed: ReturnType<typeof allowedHosts> },
+  options: UploadOptions,
+): Promise<void> {
+  const { warn } = options;
+  const token = randomBytes(24).toString("hex");
+  let refusal: unknown;
+  const onRefusal = (error: unknown): void => {
+    // Some tools show no reason.
+    warn(`refused a request: ${messageOf(error)}`);
+    refusal ??= error;
+  };
+  const servers: { close(): Promise<void> }[] = [];
+  try {
+    const registry = await startRegistry(uploads, { token, onRefusal });
+    servers.push(registry);
+    const startOne = async (
+      allows: typeof isAllowed,
+      advice: (address: string) => string,
+    ): Promise<string> => {
+      const onBlocked = (address: string): void =>
+        onRefusal(blockedError(address, advice(address)));
+      const proxy = await startProxy({
+        registry: new URL(registry.url),
+        isAllowed: allows,
+        onBlocked,
+        warn,
+      });
+      servers.push(proxy);
+      return proxy.url;
+    };
+    const proxies = {
+      general: await startOne(isAllowed, allowAdvice),
+      // A host that `git push` needs may also be the former registry.
+      npm: await startOne(
+        () => false,
+        () =>
+          "npm, pnpm and Yarn reach only the temporary registry, so install dependencies before",
+      ),
+    };
+    await runShell(
+      command,
+      await clientEnvironment({ url: registry.url, token, proxies }, options),
+      options,
+    );
+  } finally {
+    for (const server of servers) await server.close();
+  }
+  if (refusal !== undefined) throw refusal;
+}
+
+const blockedError = (address: string, advice: string): CodedError =>
+  new CodedError(
+    "COMMAND_FAILED",
+    `blocked a request to ${JSON.stringify(address)}, so nothing was added; if an option or a file of the project names it as the registry or as a proxy, remove that setting. Otherwise: ${advice}`,
+  );
+
+/** The port of a test's own server differs in the next run. */
+const allowAdvice = (address: string): string =>
+  `if a build or release step needs that host, add --allow-host ${shellQuote(address.replace(/:\d+$/, ""))}`;
+
+/** Milliseconds to wait for the processes that a command leaves in the background. */
+const backgroundMsMax = 60_000;
+/** Scripts redirect the descriptors below 10 for their own purposes. */
+const inheritedDescriptor = 19;
 
 async function runShell(
   command: string,
@@ -74,10 +137,16 @@ async function runShell(
     detached,
     env,
     // The last pipe stays open until the jobs that the shell leaves in the background have ended.
-    stdio: ["inherit", stdout, "inherit", "pipe"],
+    stdio: [
+      "inherit",
+      stdout,
+      "inherit",
+      ...Array<"ignore">(inheritedDescriptor - 3).fill("ignore"),
+      "pipe",
+    ],
   });
   const endGroup = (): void => {
-    child.stdio[3]?.destroy();
+    child.stdio.at(inheritedDescriptor)?.destroy();
     try {
       if (child.pid !== undefined && (detached || child.exitCode === null))
         process.kill(detached ? -child.pid : child.pid, "SIGTERM");
@@ -85,17 +154,30 @@ async function runShell(
       if (!hasCode(error, "ESRCH")) throw error;
     }
   };
-  let notice: NodeJS.Timeout | undefined;
+  const timers: NodeJS.Timeout[] = [];
+  let hasGivenUp = false;
+  const giveUp = (): void => {
+    hasGivenUp = true;
+    endGroup();
+  };
   child.once("exit", (code) => {
-    if (code !== 0) endGroup();
-    else notice = setTimeout(warn, 1000, "waiting for what the command left in the background");
+    if (code !== 0) return endGroup();
+    timers.push(
+      setTimeout(warn, 1000, "waiting for what the command left in the background"),
+      setTimeout(giveUp, backgroundMsMax),
+    );
   });
   signal?.addEventListener("abort", endGroup);
   const [code, killedBy] = await once(child, "close").finally(() => {
-    clearTimeout(notice);
+    for (const timer of timers) clearTimeout(timer);
     signal?.removeEventListener("abort", endGroup);
   });
   signal?.throwIfAborted();
+  if (hasGivenUp)
+    throw new CodedError(
+      "COMMAND_FAILED",
+      "a process that the command left in the background still ran after a minute, and might have uploaded more; nothing was added. End the command with wait, or stop its daemons, as git credential-cache exit does",
+    );
   if (code !== 0)
     throw new CodedError(
       "COMMAND_FAILED",

@@ -11,7 +11,7 @@
 export { compressionSuffixes, readIndex } from "./apt/apt-index.ts";
 export { unverifiedText } from "./apt/apt-signature.ts";
 export { strongestHash } from "./download.ts";
-export { withoutLogin } from "./login.ts";
+export { authorizationOf, withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";
 export type { Packument } from "./npm/npm-packument.ts";
 export { isLatest, tarballName } from "./npm/npm-packument.ts";
