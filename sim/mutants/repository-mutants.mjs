@@ -5,6 +5,7 @@ export const repositoryMutants = [
     find: "ancestors.length = firstOther;",
     put: ";",
     says: "a repository: an old client's change is judged by the directories of the one before",
+    test: "app/repository-guard/repository-guard",
   },
   {
     file: "app/shared/packages/permanence.js",
@@ -64,8 +65,8 @@ export const repositoryMutants = [
   },
   {
     file: "app/client/upload-registry/registry-server.js",
-    find: "isTrusted = hasToken(request, token)",
-    put: "isTrusted = true",
+    find: "isTrusted: hasToken(request, token)",
+    put: "isTrusted: true",
     says: "a repository: an upload needs no token",
     test: "clients/upload-tools",
   },

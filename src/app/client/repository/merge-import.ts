@@ -23,7 +23,7 @@ export interface FetchedPackages {
 }
 
 /** The first protocol version that no writer of 0.4.0 runs. */
-const witnessedSettingsSince = 6;
+const witnessedGuardSince = 6;
 
 interface Merge {
   readonly edit: RepositoryEdit;
@@ -48,11 +48,8 @@ export function compareImport(
     );
     close?.();
     const edit = await RepositoryEdit.open(remote, "", changes);
-    // Writers of 0.4.0 would not witness a settings file.
-    if (
-      isWitnessed &&
-      (await fetchProtocol(remote.trust, remote.writers())) < witnessedSettingsSince
-    )
+    // Writers of 0.4.0 would not witness the marker that locks out their release.
+    if (isWitnessed && (await fetchProtocol(remote.trust, remote.writers())) < witnessedGuardSince)
       edit.guard(false);
     const staged = new Map(
       differences.flatMap(({ path, after }) => (after ? [[path, after]] : [])),

@@ -17,6 +17,7 @@ import {
   versionExistsError,
 } from "../../shared/packages/index.ts";
 import {
+  guardPath,
   keyFileName,
   markerDirectory,
   type RepositorySettings,
@@ -242,7 +243,7 @@ export class RepositoryEdit implements RepositoryDraft {
   }
 
   /**
-   * Says whether the repository gets a settings file if this edit changes anything, which locks out jobs of 0.4.0. By
+   * Says whether the repository gets the marker that locks out jobs of 0.4.0, if this edit changes anything. By
    * default only a new repository does, so that one job's upgrade stops no other job.
    */
   guard(isGuarded: boolean): void {
@@ -324,9 +325,12 @@ export class RepositoryEdit implements RepositoryDraft {
 
   async #writeGuard(): Promise<void> {
     if (this.#isGuarded !== true || !this.#changes.isEffective) return;
-    if (this.#changes.has(this.files.inTree(settingsPath))) return;
-    if (!(await this.files.entry(settingsPath)) && (await this.#mayWrite(settingsPath)))
-      await this.write(settingsPath, encodeSettings({}));
+    if (this.#changes.has(this.files.inTree(guardPath)) || (await this.files.entry(guardPath)))
+      return;
+    if (await this.#mayWrite(guardPath)) return this.write(guardPath, new Uint8Array(0));
+    this.warn(
+      `note: jobs of 0.4.0 can still change this repository, since this key may not write ${this.files.inTree(guardPath)}`,
+    );
   }
 }
 

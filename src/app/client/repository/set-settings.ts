@@ -17,7 +17,7 @@ import {
   type RepositorySettings,
 } from "../../shared/repository-layout/index.ts";
 import type { Compare, Remote, Warn } from "../changes/index.ts";
-import { compareEdit } from "./compare-edit.ts";
+import { compareGuardedEdit } from "./compare-edit.ts";
 import { exportKey, secretFingerprint } from "./gnupg.ts";
 import { findUnsigned, signingAdvice } from "./index-signing.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
@@ -92,7 +92,7 @@ export async function refuseUnsigned(
 
 /** Changes the settings of the repository in a directory of a tree. */
 export function compareSettings(directory: string, change: SettingsChange): Compare {
-  return compareEdit(directory, async (edit, remote) => {
+  return compareGuardedEdit(directory, async (edit, remote) => {
     if (change.gpgKey === false && (await readSettings(edit)).gpgKey !== undefined) {
       const releases = [...(await readSuites(edit)).keys()].map((name) => `dists/${name}/Release`);
       await refuseUnsigned([...releases, ...(await rpmFormat.allIndices(edit))], edit, remote);

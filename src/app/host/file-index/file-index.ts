@@ -28,7 +28,7 @@ const entriesPerWrite = 2048;
 /** The memory of written entries after which the index waits until they are durable, and that of one besides its path. */
 const unflushedBytes = { max: 8 * 2 ** 20, perEntry: 200 };
 /** Limits on the results of a lookup, and on the entries scanned for them. */
-const resultsMax = 10;
+export const resultsMax = 10;
 const scannedMax = 200;
 /** Size limit of a file that counts as small, bytes. */
 const smallBytesMax = 65_536;

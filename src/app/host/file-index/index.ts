@@ -5,4 +5,4 @@
  * as `fileLocationsEndpoint`. Results are hints, which clients verify with proofs.
  */
 
-export { FileIndex } from "./file-index.ts";
+export { FileIndex, resultsMax as locationsMax } from "./file-index.ts";

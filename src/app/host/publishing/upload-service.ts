@@ -178,15 +178,17 @@ export class UploadService {
   }
 
   /** Closes an upload that adds a file which is taken down, or whose client could damage a repository. */
-  async #refuseChanges({ update, isOutdated }: OpenUpload): Promise<Result<never> | undefined> {
+  async #refuseChanges(upload: OpenUpload): Promise<Result<never> | undefined> {
+    const { update } = upload;
     const { takedowns, repositories } = this.#currentDeps();
-    const isGuarded = isOutdated && !this.#isOrdered(update.id);
+    const isGuarded = upload.isOutdated && !this.#isOrdered(update.id);
     if (takedowns.isEmpty && !isGuarded) return undefined;
     const list = await this.#lists.decodeFor(update.record);
     if (list === undefined) return undefined;
+    const outdated = isGuarded ? await repositories.updateRefusal(update.record, list) : undefined;
+    // A newer client may have opened it meanwhile.
     const refusal =
-      (await takedownRefusal(list, takedowns)) ??
-      (isGuarded ? await repositories.updateRefusal(update.record, list) : undefined);
+      (await takedownRefusal(list, takedowns)) ?? (upload.isOutdated ? outdated : undefined);
     if (refusal !== undefined) this.#open.delete(update.id);
     return refusal;
   }

@@ -2,6 +2,7 @@ import { type Digest, fail, type Result, type Steps } from "../../../core/base/i
 import {
   type ChangeList,
   type DirectoryStore,
+  isPlainTreeName,
   lookup,
   MirroredSet,
   type MirrorState,
@@ -12,17 +13,24 @@ import {
 } from "../../../core/mirror/index.ts";
 import { repositoryChecks } from "../../shared/api/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import { isManagedPath, settingsPath } from "../../shared/repository-layout/index.ts";
-import type { FileIndex } from "../file-index/index.ts";
+import {
+  type FormatName,
+  formatNames,
+  guardPath,
+  isManagedPath,
+  markerDirectory,
+  mayBeManaged,
+} from "../../shared/repository-layout/index.ts";
+import { type FileIndex, locationsMax } from "../file-index/index.ts";
 
-/** The entries of a tree among which the repositories are looked for that an embargo could change. */
+/** The entries among which guarded repositories are looked for if a request does not tell its paths. */
 const searchedEntriesMax = 100_000;
 /** Milliseconds that a notice waits for the index of files. A client tries another writer after five seconds. */
 const indexWaitMs = 3000;
-/** The work of looking up a directory and its settings, in the unit of {@link Steps}. */
+/** The work of looking up a directory and its markers, in the unit of {@link Steps}. */
 const lookupWork = 16;
 
-const settingsNames = settingsPath.split("/");
+const guardNames = guardPath.split("/");
 
 /** Whether a request, by its parsed query, comes from a client that does not check its changes to repositories. */
 export function isOutdatedClient(query: unknown): boolean {
@@ -31,7 +39,7 @@ export function isOutdatedClient(query: unknown): boolean {
 
 interface GuardDeps {
   readonly archive: { readonly directories: DirectoryStore };
-  readonly role: { readonly state: Pick<MirrorState, "trees"> };
+  readonly role: { readonly state: Pick<MirrorState, "trees" | "height"> };
   readonly files: Pick<FileIndex, "ready" | "find">;
 }
 
@@ -39,10 +47,11 @@ interface GuardDeps {
 interface Ancestor {
   readonly name: string;
   readonly root: Digest;
-  readonly isGuarded: boolean;
+  /** `undefined` unless it is a repository. */
+  readonly formats: readonly FormatName[] | undefined;
 }
 
-/** Judges the requests of outdated clients against the newest trees. Each method returns CLIENT_TOO_OLD, or `undefined`. */
+/** Judges the requests of outdated clients against the newest trees. Error codes: CLIENT_TOO_OLD, BUSY. */
 export class RepositoryGuard {
   readonly #directories: DirectoryStore;
   readonly #role: GuardDeps["role"];
@@ -61,19 +70,32 @@ export class RepositoryGuard {
   ): Promise<Result<never> | undefined> {
     const tree = releasedTreeName(list.tree);
     const terms = embargo && readTerms(embargo);
-    if (terms?.ok && terms.value.sealed !== undefined)
-      return refusalFor(await runInSlices(this.#findAny(tree)));
-    if (embargo !== undefined) return undefined;
+    const isSealed = terms?.ok === true && terms.value.sealed !== undefined;
+    if (embargo !== undefined && !isSealed) return undefined;
+    // The client tries every writer, so one that is behind must not accept what the others refuse.
+    const isBehind = this.#role.state.height < list.baseHeight;
+    if (isBehind && (isSealed || (await runInSlices(mayChangeRepository(list)))))
+      return fail(
+        "BUSY",
+        "this writer has not reached the state that the update changes; retry in a few seconds",
+      );
     const paths = Iterator.from(list.changes).map(({ path }) => `${tree}/${path}`);
-    return refusalFor(await runInSlices(this.#findManaging(paths)));
+    const search = isSealed ? this.#findAny((name) => name === tree) : this.#findManaging(paths);
+    return refusalFor(await runInSlices(search));
   }
 
-  /** A notice covers every copy of its content in its scope. A lift is never refused. */
+  /** A notice covers every copy of its content in its scope. If not all copies are known, any guarded repository there may have one. */
   async noticeRefusal(record: TakedownRecord): Promise<Result<never> | undefined> {
     if (record.lifts !== 0) return undefined;
-    await this.#files.ready(indexWaitMs);
-    const scope = new MirroredSet(record.trees);
-    const copies = this.#files.find(record.content).filter(({ path, until }) => {
+    const isIndexed = await this.#files.ready(indexWaitMs);
+    const [scope, found] = [new MirroredSet(record.trees), this.#files.find(record.content)];
+    if (!isIndexed || found.length >= locationsMax) {
+      const repository = await runInSlices(
+        this.#findAny((tree) => scope.coverage(tree, "") !== "none"),
+      );
+      if (repository !== undefined) return refusalFor(repository);
+    }
+    const copies = found.filter(({ path, until }) => {
       const [tree = "", ...names] = path.split("/");
       return until === null && scope.has(tree, names.join("/"));
     });
@@ -84,20 +106,27 @@ export class RepositoryGuard {
   }
 
   #isGuarded(root: Digest): boolean {
-    return lookup(this.#directories, root, settingsNames) !== undefined;
+    return lookup(this.#directories, root, guardNames) !== undefined;
   }
 
-  /** Returns the first guarded repository that manages one of some `TREE/PATH`s. */
+  #formatsOf(root: Digest): readonly FormatName[] | undefined {
+    const markers = this.#directories.get(root, markerDirectory);
+    if (markers?.kind !== "directory") return undefined;
+    return formatNames.filter((name) => this.#directories.get(markers.root, name) !== undefined);
+  }
+
+  /** Returns the first guarded repository that manages one of some `TREE/PATH`s. Of several, the innermost manages a path. */
   *#findManaging(paths: Iterable<string>): Steps<string | undefined> {
     const ancestors: Ancestor[] = [];
     for (const path of paths) {
       const names = path.split("/");
       yield* this.#descend(ancestors, names.slice(0, -1));
-      for (const [depth, { isGuarded }] of ancestors.entries()) {
-        yield 1;
-        if (isGuarded && isManagedPath(names.slice(depth + 1).join("/")))
-          return names.slice(0, depth + 1).join("/");
-      }
+      const depth = ancestors.findLastIndex(
+        ({ formats }, at) => formats && isManagedPath(names.slice(at + 1).join("/"), formats),
+      );
+      yield lookupWork + ancestors.length;
+      const owner = ancestors[depth];
+      if (owner && this.#isGuarded(owner.root)) return names.slice(0, depth + 1).join("/");
     }
     return undefined;
   }
@@ -111,16 +140,19 @@ export class RepositoryGuard {
       const entry = directories.get(ancestors.at(-1)?.root ?? trees, name);
       yield lookupWork;
       if (entry?.kind !== "directory") return;
-      ancestors.push({ name, root: entry.root, isGuarded: this.#isGuarded(entry.root) });
+      ancestors.push({ name, root: entry.root, formats: this.#formatsOf(entry.root) });
     }
   }
 
-  /** Returns the guarded repository of a tree that is nearest to its top. */
-  *#findAny(tree: string): Steps<string | undefined> {
-    const [directories, { trees }] = [this.#directories, this.#role.state];
-    const top = directories.get(trees, tree);
-    // Bound: `searchedEntriesMax`.
-    const queue = top?.kind === "directory" ? [{ path: tree, root: top.root }] : [];
+  /** Returns the guarded repository that is nearest to the top of one of some trees. */
+  *#findAny(selects: (tree: string) => boolean): Steps<string | undefined> {
+    const directories = this.#directories;
+    // Bound: the trees, and `searchedEntriesMax`.
+    const queue: { readonly path: string; readonly root: Digest }[] = [];
+    yield* directories.visiting(this.#role.state.trees, ({ name, entry }) => {
+      if (entry.kind === "directory" && isPlainTreeName(name) && selects(name))
+        queue.push({ path: name, root: entry.root });
+    });
     let budget = searchedEntriesMax;
     for (const { path, root } of queue) {
       yield lookupWork;
@@ -134,6 +166,14 @@ export class RepositoryGuard {
     }
     return undefined;
   }
+}
+
+function* mayChangeRepository({ changes }: ChangeList): Steps<boolean> {
+  for (const { path } of changes) {
+    yield 1;
+    if (mayBeManaged(path)) return true;
+  }
+  return false;
 }
 
 function refusalFor(repository: string | undefined): Result<never> | undefined {

@@ -5,11 +5,14 @@
 
 export type { FormatName, RepositorySettings } from "./layout.ts";
 export {
+  formatNames,
   gpgKeyPath,
+  guardPath,
   isBookkeeping,
   isManagedPath,
   keyFileName,
   markerDirectory,
+  mayBeManaged,
   possibleRepositories,
   releaseDateS,
   removalRecord,

@@ -20,7 +20,10 @@ export interface RepositorySettings {
   readonly gpgSubkey?: string | undefined;
 }
 
-/** The file of the settings. Writers refuse the changes of 0.4.0 and earlier to a repository that has it. */
+/** An empty file. Writers refuse the changes of 0.4.0 and earlier to a repository that has it. */
+export const guardPath: string = `${markerDirectory}/needs-0.5.0`;
+
+/** The file of the settings. */
 export const settingsPath: string = `${markerDirectory}/settings.json`;
 
 /** The public part of the key that the setting `gpgKey` names. */
@@ -58,8 +61,23 @@ const managedPath =
   /^(dists|pool|repodata|packages|simple|files|\.removed|\.smalti-packages)\/|^(@[^/]+\/)?[^/]+\/(-\/|index\.json$)|\.rpm$/;
 const managedPart = /(dists|pool|repodata|packages|simple|files|removed|-)\/|(index\.json|\.rpm)$/;
 
-/** Whether a repository may manage a path in it. */
-export const isManagedPath = (path: string): boolean => managedPath.test(path);
+/** The packages and indices of each format, with those of an adopted archive. */
+const pathsByFormat: Readonly<Record<FormatName, RegExp>> = {
+  apt: /^(dists|pool)\//,
+  rpm: /^repodata\/|\.rpm$/,
+  npm: /^(@[^/]+\/)?[^/]+\/(-\/|index\.json$)/,
+  python: /^(simple\/|files\/[^/]+\/)/,
+};
+
+/** The names of all formats. */
+export const formatNames = Object.keys(pathsByFormat) as readonly FormatName[];
+
+/** Whether a repository with some formats manages a path in it. */
+export const isManagedPath = (path: string, formats: readonly FormatName[]): boolean =>
+  isBookkeeping(path) || formats.some((name) => pathsByFormat[name].test(path));
+
+/** Whether any repository could manage a path of a tree. */
+export const mayBeManaged = (treePath: string): boolean => managedPart.test(treePath);
 
 /** Yields the directories whose repository would manage a path of a tree, and the path in each; the innermost first. */
 export function* possibleRepositories(
