@@ -224,6 +224,68 @@ describe(page.path, { concurrency: false }, () => {
     await failureOf(shell(`smalti repo adopt ${at("sums")} sums`), 1, /differs from its entry/);
   });
 
+  describe("an archive with links to its suites", () => {
+    let home: string;
+    const signing = `export SMALTI_GPG_KEY=${keyName}; cd linked`;
+    const heightOf = async (command: string): Promise<number> =>
+      JSON.parse(await run(signing, `${command} -o json`)).height;
+    before(async () => {
+      const plain = shell;
+      shell = await newUser(net(), { SMALTI_HOME: net().directory, GNUPGHOME: at("gpg") });
+      home = (await run("pwd")).trim();
+      await repreproArchive(home);
+      await put(join(home, "archive/GPG-KEY-acme"), await readFile(at("old.asc")));
+      await put(join(home, "other.deb"), debOf("demo", "2.0", { marker: "other" }));
+      shell = plain;
+      await run(`ln -s ${home} linked`);
+    });
+
+    test("is not adopted with text beside its signed message", async () => {
+      const file = "copy/dists/trixie/InRelease";
+      for (const change of [`sed -i '1i Label: x' ${file}`, `echo 'Label: x' >> ${file}`]) {
+        const adoption = `${signing}; cp -a archive/. copy; ${change}; smalti repo adopt copy no`;
+        await failureOf(shell(adoption), 1, /not exactly one signed message/);
+      }
+      // GnuPG ends the armour's headers at a line of spaces.
+      const hidden = `sed -i '2a \\ \\nOrigin: x' ${file}`;
+      const adoption = `${signing}; cp -a archive/. copy; ${hidden}; smalti repo adopt copy no`;
+      await failureOf(shell(adoption), 1, /no valid signature/);
+    });
+
+    test("remembers a removed suite, and the bytes of its versions", async () => {
+      await run(signing, "smalti repo adopt archive gone", "smalti rm gone/dists/trixie");
+      const headers = { accept: "text/html" };
+      const html = await (await fetch(`${net().host("w0").http}/gone/`, { headers })).text();
+      assert.match(html, /\/gone stable extra main/);
+      await run(signing, "smalti repo adopt archive gone", "smalti cat gone/GPG-KEY-acme");
+      assert.doesNotMatch(await run("smalti ls gone/dists"), /trixie|testing/);
+      const other = `${signing}; smalti add gone other.deb --suite trixie`;
+      await failureOf(shell(other), 9, /once was in trixie/);
+      const again = `${signing}; smalti repo set gone --origin New; smalti repo adopt archive gone`;
+      await failureOf(shell(again), 2, /Origin of bookworm is "New" here/);
+    });
+
+    test("returns with its key and its fields, although a job has written meanwhile", async () => {
+      const url = `${net().host("w0").http}/back`;
+      const user = await aptUser("back", `deb KEY ${url} stable main`);
+      const height = await heightOf("smalti repo adopt archive back");
+      assert.equal(await user.upgrade(), "1.0");
+      for (const between of [
+        "smalti add back demo_3.0_all.deb --suite bookworm",
+        `smalti rollback back/GPG-KEY-acme ${height}; smalti rollback back/pool/extra ${height}`,
+      ]) {
+        await run(
+          signing,
+          "smalti rm back --max-delete 100%",
+          between,
+          `smalti rollback back ${height}`,
+        );
+        assert.equal(await user.upgrade(), "1.0");
+        assert.equal((await fetch(`${url}/dists/stable/key.asc`)).status, 200);
+      }
+    });
+  });
+
   test("dnf keeps its key and its groups", async (t) => {
     await mkdir(at("rpms"));
     await put(at("rpms/Packages/old.rpm"), await rpmOf(at("build"), "old"));

@@ -213,7 +213,11 @@ describe("package repositories", () => {
       "cut_1_all.deb",
       "excluded_1_all.deb",
       "job_1_all.deb",
+      "old_1_all.deb",
     ]);
+    // Another suite may have its own build, but not at the path of the first one.
+    const kept = await (await get("folder/pool/old/old_1_all.deb")).arrayBuffer();
+    assert.deepEqual(Buffer.from(kept), debOf("old", "1"));
     await file("f/dists", Buffer.from("no directory"));
     await assert.rejects(follow(), { code: "KIND_CHANGED" });
   });

@@ -29,6 +29,7 @@ import type { Warn } from "../changes/index.ts";
 import { resolveDirectory } from "../local/index.ts";
 import type { Candidate } from "./admission.ts";
 import { hashesIn, hasListedHash, isClientFile, SharedVersions } from "./adoption-checks.ts";
+import type { SignedIndex } from "./gnupg.ts";
 import { aptPlace, readCompanion, withContent } from "./local-packages.ts";
 import type { PackageContent } from "./repository-edit.ts";
 
@@ -45,8 +46,8 @@ export interface AdoptedArchive {
   readonly furtherLists: readonly string[] | undefined;
   /** Files that are copied: those lists, public keys, and settings for clients. */
   readonly files: ReadonlyMap<string, PackageContent>;
-  /** By the path of each signed index: its local files, as `gpg --verify` takes them. */
-  readonly signatures: ReadonlyMap<string, readonly string[]>;
+  /** By the path of each index that has a signature. */
+  readonly signatures: ReadonlyMap<string, SignedIndex>;
 }
 
 const listedIndex =
@@ -73,7 +74,7 @@ class ArchiveReader {
   /** Bound: the same. */
   readonly files = new Map<string, PackageContent>();
   /** Bound: the same. */
-  readonly signatures = new Map<string, readonly string[]>();
+  readonly signatures = new Map<string, SignedIndex>();
 
   constructor(root: string, warn: Warn) {
     this.#root = root;
@@ -120,9 +121,25 @@ class ArchiveReader {
     this.packages.set(`${entry.index} ${entry.path}`, { ...entry, contents, isPlaced: true });
   }
 
-  #noteSignature(path: string, ...candidates: readonly (readonly string[])[]): void {
-    const files = candidates.map((one) => one.map(this.#at)).find((one) => one.every(existsSync));
-    if (files !== undefined) this.signatures.set(path, files);
+  /** The gate for `Release` and `repomd.xml`. It keeps the bytes of the text that it returns, for their verification. */
+  async #readIndex(
+    path: string,
+    signature: { readonly inline?: string; readonly detached: string },
+  ): Promise<string> {
+    const inline =
+      signature.inline !== undefined && existsSync(this.#at(signature.inline))
+        ? signature.inline
+        : undefined;
+    const bytes = await readFile(this.#at(inline ?? path));
+    if (inline !== undefined && !isOneSignedMessage(bytes.toString()))
+      throw refusal(
+        `${inline} is not exactly one signed message; export and sign the archive again`,
+      );
+    const text = inline === undefined ? bytes.toString() : unverifiedText(bytes.toString());
+    const signatureFile = this.#at(signature.detached);
+    if (inline !== undefined) this.signatures.set(path, { bytes, text });
+    else if (existsSync(signatureFile)) this.signatures.set(path, { bytes, text, signatureFile });
+    return text;
   }
 
   async readSuites(): Promise<void> {
@@ -147,12 +164,11 @@ class ArchiveReader {
     const [release = "", inline = "", detached = ""] = ["Release", "InRelease", "Release.gpg"].map(
       (one) => `dists/${name}/${one}`,
     );
-    const file = [inline, release].map(this.#at).find(existsSync);
-    if (file === undefined)
+    if (![inline, release].map(this.#at).some(existsSync))
       throw refusal(
         `dists/${name} has no Release; a suite whose name has a slash is not supported`,
       );
-    const text = unverifiedText(await readFile(file, "utf8"));
+    const text = await this.#readIndex(release, { inline, detached });
     const suite = parseRelease(text);
     const names = [name, ...suite.components, ...suite.architectures];
     if (
@@ -163,7 +179,6 @@ class ArchiveReader {
         `${release} must have ${name} as its Suite or Codename, and only letters, digits and . _ + - in these names: ${JSON.stringify(names.join(" ").slice(0, 300))}`,
       );
     this.suites.set(name, { ...suite, files: new Map(), version: 2 });
-    this.#noteSignature(release, [inline], [detached, release]);
     if (/^Valid-Until:/im.test(text))
       this.#warn(
         `note: ${name} loses its Valid-Until; the writers can keep one current, with the option --days of their signing rule`,
@@ -253,8 +268,7 @@ class ArchiveReader {
   async readRepodata(): Promise<readonly string[] | undefined> {
     const path = "repodata/repomd.xml";
     if (!existsSync(this.#at(path))) return undefined;
-    const repomd = await readFile(this.#at(path), "utf8");
-    this.#noteSignature(path, [`${path}.asc`, path]);
+    const repomd = await this.#readIndex(path, { detached: `${path}.asc` });
     const [, list = ""] = repomd.split('<data type="primary">');
     const [primary] = locationsIn(list);
     if (primary === undefined)
@@ -303,6 +317,16 @@ class ArchiveReader {
         `note: left out, since no index lists them: ${others.slice(0, 10).join(", ")}; to serve a file, use: smalti publish FILE TREE`,
       );
   }
+}
+
+/** apt refuses an `InRelease` with anything before or after the signed message. */
+function isOneSignedMessage(file: string): boolean {
+  const marks = Array.from(file.matchAll(/^-----(.*)-----\r?$/gm), ([, mark]) => mark);
+  return (
+    marks.join() === "BEGIN PGP SIGNED MESSAGE,BEGIN PGP SIGNATURE,END PGP SIGNATURE" &&
+    file.startsWith("-----BEGIN") &&
+    file.trimEnd().endsWith("-----")
+  );
 }
 
 const checksumIn = (xml: string): string | undefined => /<checksum [^>]*>(\w+)/.exec(xml)?.[1];

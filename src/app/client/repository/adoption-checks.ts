@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
-import { unlessAbsent } from "../../../io/files/index.ts";
+import { CodedError, codeOf } from "../../../core/base/index.ts";
 import type { Control } from "../../shared/packages/index.ts";
 import type { PackageContent } from "./repository-edit.ts";
 
@@ -70,7 +70,7 @@ export class SharedVersions {
   }
 }
 
-const keyName = /^(RPM-GPG-KEY.*|KEYS?|(.+[.-])?(asc|gpg|pgp|(pub)?key|pub))$/;
+const keyName = /^(.*GPG-?KEY.*|KEYS?|(.+[.-])?(asc|gpg|pgp|(pub)?key|pub))$/i;
 const settingsName = /\.(list|sources|repo)$/;
 const clientFileBytesMax = 16 * 1024 * 1024;
 /** The first byte of OpenPGP's packet for a public key, in each of its forms. */
@@ -78,11 +78,17 @@ const publicKeyTags: readonly (number | undefined)[] = [0x98, 0x99, 0x9a, 0xc6];
 
 /** Whether a file is a public key, or settings for a client without a password. Its name alone proves neither. */
 export async function isClientFile(name: string, file: string): Promise<boolean> {
-  if (!keyName.test(name) && !settingsName.test(name)) return false;
-  const found = await unlessAbsent(file, (path) => stat(path));
+  const isNamed = keyName.test(name) || settingsName.test(name);
+  const found = await stat(file).catch((error: unknown) => {
+    if (!isNamed) return undefined;
+    throw new CodedError(
+      "BAD_LOCAL_TREE",
+      `cannot adopt this archive: its users may need ${JSON.stringify(name)}, which cannot be read (${codeOf(error)}); repair or remove that file or link. Nothing was changed`,
+    );
+  });
   if (!found?.isFile() || found.size > clientFileBytesMax) return false;
-  const bytes = await readFile(file);
-  return settingsName.test(name)
-    ? !/:\/\/[^/\s]+@|^\s*password\s*=/im.test(bytes.toString())
-    : publicKeyTags.includes(bytes[0]) || bytes.includes("-----BEGIN PGP PUBLIC KEY BLOCK-----");
+  const bytes = await (isNamed ? readFile(file) : readFile(file).catch(() => Buffer.alloc(0)));
+  if (settingsName.test(name)) return !/:\/\/[^/\s]+@|^\s*password\s*=/im.test(bytes.toString());
+  const armourAt = bytes.indexOf("-----BEGIN PGP PUBLIC KEY BLOCK-----");
+  return isNamed ? publicKeyTags.includes(bytes[0]) || armourAt >= 0 : armourAt === 0;
 }

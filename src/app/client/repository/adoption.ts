@@ -1,4 +1,4 @@
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, shellQuote } from "../../../core/base/index.ts";
 import {
   aptFormat,
   aptPlaceOf,
@@ -27,12 +27,13 @@ import { chooseGpgKey, refuseUnsigned } from "./set-settings.ts";
 
 /** Makes the repository in a directory of a tree continue an archive. `gpgKey`: `false` if the writers sign alone. */
 export function compareAdoption(
-  archive: AdoptedArchive,
+  whole: AdoptedArchive,
   directory: string,
   gpgKey: string | false | undefined,
 ): Compare {
   return compareGuardedEdit(directory, async (edit, remote) => {
-    await chooseSigner(archive, gpgKey, { edit, remote });
+    await chooseSigner(whole, gpgKey, { edit, remote });
+    const archive = await withoutRemovedSuites(whole, edit);
     if (archive.suites.size > 0) await adoptSuites(archive, edit);
     const { furtherLists } = archive;
     const packages = await withoutRemoved(archive.packages, edit);
@@ -47,6 +48,30 @@ export function compareAdoption(
     for (const [path, content] of archive.files) await edit.put(path, content);
     return packages.length;
   });
+}
+
+/** Leaves out the suites that were removed here since an earlier adoption. */
+async function withoutRemovedSuites(
+  archive: AdoptedArchive,
+  edit: RepositoryEdit,
+): Promise<AdoptedArchive> {
+  const removed: string[] = [];
+  for (const name of archive.suites.keys())
+    if (!(await edit.entry(`dists/${name}`)) && (await edit.entry(removedPath(`dists/${name}`))))
+      removed.push(name);
+  if (removed.length === 0) return archive;
+  edit.warn(
+    `note: skipped the suites that had been removed here: ${removed.join(", ")}; to restore one, use: smalti rollback`,
+  );
+  const isKept = (index: string): boolean =>
+    !removed.some((name) => index.startsWith(`dists/${name}/`));
+  return {
+    ...archive,
+    suites: new Map([...archive.suites].filter(([name]) => !removed.includes(name))),
+    aliases: new Map([...archive.aliases].filter(([, name]) => !removed.includes(name))),
+    indices: new Set([...archive.indices].filter(isKept)),
+    packages: archive.packages.filter(({ index }) => isKept(index)),
+  };
 }
 
 /** The old archive still has what was removed here since an earlier adoption. */
@@ -71,10 +96,11 @@ async function withoutRemoved(
 
 /** The users of a signed archive must keep getting a signature that they accept. */
 async function chooseSigner(
-  { signatures, suites }: AdoptedArchive,
+  archive: AdoptedArchive,
   gpgKey: string | false | undefined,
   { edit, remote }: { readonly edit: RepositoryEdit; readonly remote: Remote },
 ): Promise<void> {
+  const { signatures } = archive;
   if (gpgKey === undefined && signatures.size > 0)
     throw new CodedError(
       "UNSIGNABLE",
@@ -84,13 +110,10 @@ async function chooseSigner(
   await chooseGpgKey(edit, gpgKey);
   if (gpgKey === false) return refuseUnsigned([...signatures.keys()], edit, remote);
   const fingerprint = await secretFingerprint(gpgKey);
-  for (const name of [...suites.keys()].filter((one) => !signatures.has(`dists/${one}/Release`)))
-    remote.warn(
-      `warning: the unsigned suite ${name} gets a signature; apt warns its users until they have the key`,
-    );
+  warnOfNewSignatures(archive, remote);
   const keys = new Set<string>();
-  for (const [path, files] of signatures) {
-    const signers = await signersOf(files);
+  for (const [path, signed] of signatures) {
+    const signers = await signersOf(signed);
     if (!signers.some(({ primary }) => primary === fingerprint))
       throw new CodedError(
         "UNSIGNABLE",
@@ -106,9 +129,37 @@ async function chooseSigner(
   for (const gpgSubkey of keys) edit.configure({ gpgSubkey });
 }
 
+function warnOfNewSignatures(
+  { signatures, suites, furtherLists }: AdoptedArchive,
+  { warn }: Remote,
+): void {
+  for (const name of [...suites.keys()].filter((one) => !signatures.has(`dists/${one}/Release`)))
+    warn(
+      `warning: the unsigned suite ${name} gets a signature; apt warns its users until they have the key`,
+    );
+  if (furtherLists !== undefined && !signatures.has("repodata/repomd.xml"))
+    warn("warning: the unsigned repodata/repomd.xml gets a signature");
+}
+
 /** Deletes the indices of a published copy of the archive. */
 async function dropBelow(directory: string, edit: RepositoryEdit): Promise<void> {
   for (const path of (await edit.files.leaves(directory)).keys()) await edit.drop(path);
+}
+
+/** apt stops when one of these fields changes, so either the users of the tree or those of the archive would suffer. */
+function refuseOtherFields(
+  name: string,
+  { here, there }: Readonly<Record<"here" | "there", Suite>>,
+  edit: RepositoryEdit,
+): void {
+  for (const field of ["Origin", "Label"]) {
+    const [own, other] = [here.fields.get(field) ?? "", there.fields.get(field) ?? ""];
+    if (own === other) continue;
+    throw new CodedError(
+      "USAGE",
+      `the ${field} of ${name} is ${JSON.stringify(own)} here, and ${JSON.stringify(other)} in the archive; nothing was changed. Change it in the archive, or run: smalti repo set ${shellQuote(edit.files.address)} --${field.toLowerCase()} ${shellQuote(other)}`,
+    );
+  }
 }
 
 async function adoptSuites(
@@ -119,7 +170,8 @@ async function adoptSuites(
   for (const [name, suite] of suites) {
     const text = (await edit.read(`dists/${name}/Release`))?.toString() ?? "";
     const published = parseRelease(text);
-    if (!isOwnRelease(text)) await dropBelow(`dists/${name}`, edit);
+    if (isOwnRelease(text)) refuseOtherFields(name, { here: published, there: suite }, edit);
+    else await dropBelow(`dists/${name}`, edit);
     const files = isOwnRelease(text) ? published.files : suite.files;
     replaced.set(name, { ...suite, files, dateS: Math.max(suite.dateS, published.dateS) });
   }

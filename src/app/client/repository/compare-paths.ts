@@ -15,6 +15,7 @@ import { excludedBy, Spool } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { ChangeSet } from "./change-set.ts";
 import { noteIfUnsigned } from "./compare-edit.ts";
+import { readListings } from "./listings.ts";
 import { type ManagedPath, ManagedPaths } from "./managed-paths.ts";
 import { RepositoryEdit } from "./repository-edit.ts";
 import { findRepository, RepositoryFiles } from "./repository-files.ts";
@@ -118,7 +119,8 @@ export function compareRemovalWithIndices(addresses: readonly TreeAddress[]): Co
         throw partOfIndex(path);
       await edit.drop(path);
     }
-    for (const [index, { format }] of indices) await keepAddedName(edit, index, format);
+    for (const [index, { format }] of indices) await recordIndex(edit, index, format);
+    await dropSuiteLinks(edit, differences);
     const packages = [...managed].filter(([, { entryPoint }]) => entryPoint === undefined);
     for (const [path] of packages) edit.removals.removeFile(path);
   });
@@ -132,14 +134,31 @@ async function removesAllMarkers(edit: RepositoryEdit, differences: Differences)
   return removed.length === markers.length;
 }
 
-/** An index that goes with its directory no longer tells that its name was added here. */
-async function keepAddedName(
+/** An index that goes with its directory no longer tells the bytes of its versions, or that its name was added here. */
+async function recordIndex(
   edit: RepositoryEdit,
   index: string,
   format: PackageFormat,
 ): Promise<void> {
-  if (format.merge === undefined || !format.indexPath.test(index)) return;
-  if (await isAddedName(index, edit.files)) await edit.write(removedPath(index), new Uint8Array(0));
+  if (!format.indexPath.test(index)) return;
+  if (format.merge === undefined)
+    for (const one of await readListings(edit.files, { format, index })) edit.removals.record(one);
+  else if (await isAddedName(index, edit.files))
+    await edit.write(removedPath(index), new Uint8Array(0));
+}
+
+/** A link is another name of a suite, and goes with it. */
+async function dropSuiteLinks(edit: RepositoryEdit, differences: Differences): Promise<void> {
+  if (!differences.keys().some((path) => /^dists\/[^/]+\/Release$/.test(path))) return;
+  for (const path of (await edit.list("dists")).map((name) => `dists/${name}`)) {
+    const entry = await edit.entry(path);
+    if (
+      entry?.kind === "link" &&
+      !differences.has(path) &&
+      edit.isDeleted(`dists/${entry.target}/Release`)
+    )
+      await edit.drop(path);
+  }
 }
 
 /** Restores a path from a height or a snapshot. Indices get their old entries, with a current date. */
@@ -163,8 +182,8 @@ export function compareRollback(
         new ManagedPaths(edit.files, old),
         into,
       );
-      await restoreBookkeeping(edit, old);
-      await new Rollback(edit, old, remote.warn).run(managed, (path) =>
+      await restoreBookkeeping(edit, old, remote);
+      await new Rollback(edit, old, remote).run(managed, (path) =>
         isExcluded(edit.files.inTree(path)),
       );
     },

@@ -2,6 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import type { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { CodedError, messageOf } from "../../../core/base/index.ts";
 
@@ -9,22 +10,32 @@ interface Outcome {
   readonly isOk: boolean;
   readonly output: Buffer;
   readonly errors: string;
+  /** The status lines, which no content of a file can imitate. */
+  readonly status: string;
 }
 
 async function gpg(
   args: readonly string[],
   input: Uint8Array = new Uint8Array(0),
 ): Promise<Outcome> {
-  const child = spawn("gpg", ["--batch", ...args]);
+  const child = spawn("gpg", ["--batch", "--status-fd", "3", ...args], {
+    stdio: ["pipe", "pipe", "pipe", "pipe"],
+  });
   // Its exit code tells why it has not read the input.
   child.stdin.on("error", () => undefined).end(input);
   try {
-    const [[code], output, errors] = await Promise.all([
+    const [[code], output, errors, status] = await Promise.all([
       once(child, "close"),
       buffer(child.stdout),
       buffer(child.stderr),
+      buffer(child.stdio[3] as Readable),
     ]);
-    return { isOk: code === 0, output, errors: errors.toString().trim().slice(-500) };
+    return {
+      isOk: code === 0,
+      output,
+      errors: errors.toString().trim().slice(-500),
+      status: status.toString(),
+    };
   } catch (cause) {
     throw new CodedError("UNSIGNABLE", `cannot run gpg: ${messageOf(cause)}; install GnuPG`, {
       cause,
@@ -71,24 +82,36 @@ export async function signText(
   );
 }
 
-/** Returns the key of each signature of a file, and its primary key; empty unless it is valid. `files` are for `gpg --verify`. */
-export async function signersOf(
-  files: readonly string[],
-): Promise<readonly Readonly<Record<"key" | "primary", string>>[]> {
-  const { output } = await gpg([
-    "--no-auto-key-retrieve",
-    "--status-fd",
-    "1",
-    "--verify",
-    "--",
-    ...files,
-  ]);
-  return output
-    .toString()
+/** A signed index, as it was read once. */
+export interface SignedIndex {
+  /** A cleartext signature, or what `signatureFile` signs. */
+  readonly bytes: Uint8Array;
+  readonly signatureFile?: string | undefined;
+  /** The text that the caller has parsed. */
+  readonly text: string;
+}
+
+/** A cleartext signature does not cover the spaces at the ends of lines. */
+const canonical = (text: string): string => text.replace(/[ \t\r]+$/gm, "").trimEnd();
+
+/** Returns the key of each signature, and its primary key; empty unless it is valid for exactly that text. */
+export async function signersOf({
+  bytes,
+  signatureFile,
+  text,
+}: SignedIndex): Promise<readonly Readonly<Record<"key" | "primary", string>>[]> {
+  const operands =
+    signatureFile === undefined
+      ? ["--output", "-", "--verify"]
+      : ["--verify", "--", signatureFile, "-"];
+  const { output, status } = await gpg(["--no-auto-key-retrieve", ...operands], bytes);
+  const signed = signatureFile === undefined ? output : Buffer.from(bytes);
+  if (canonical(signed.toString()) !== canonical(text)) return [];
+  return status
     .split(/^\[GNUPG:\] NEWSIG/m)
     .slice(1)
-    .map((status) => {
-      const [, key = "", primary = ""] = /^\[GNUPG:\] VALIDSIG (\w+) .* (\w+)$/m.exec(status) ?? [];
+    .map((lines) => {
+      const [, key = "", primary = ""] = /^\[GNUPG:\] VALIDSIG (\w+) .* (\w+)$/m.exec(lines) ?? [];
       return { key, primary };
     });
 }

@@ -45,6 +45,16 @@ function refuseReplacement(path: string, rules: readonly KeyRule[]): void {
   );
 }
 
+/** Whether the writers would replace a job's signature of one of some indices, as they do once its key is retired. */
+export async function areSignaturesReplaced(
+  paths: readonly string[],
+  files: RepositoryFiles,
+  remote: Remote,
+): Promise<boolean> {
+  const replacing = (await rulesOf(remote)).filter(({ rule }) => !rule.keepsSignatures);
+  return paths.some((path) => replacing.some(({ rule }) => isCovered(rule, files.inTree(path))));
+}
+
 /** Signs new indices with the job's GnuPG key, if the repository has one. Throws UNSIGNABLE. */
 export async function signLocally(
   texts: ReadonlyMap<string, Uint8Array>,

@@ -64,6 +64,11 @@ export class Removals {
     for (const { path } of keepsFiles ? [] : listing.facts.files) this.#doubtful.add(path);
   }
 
+  /** Records an entry whose whole index goes. Its files stay. */
+  record(listing: Listing): void {
+    this.#withdrawn.push(listing);
+  }
+
   /** Returns whether it has deleted a file. */
   async apply(): Promise<boolean> {
     const edit = this.#edit;

@@ -1,7 +1,7 @@
 import { sha256Text } from "../../../core/crypto/index.ts";
 import type { IndexEntry, PackageFacts, PackageFormat } from "../../shared/packages/index.ts";
 import { removalRecord, removedPath } from "../../shared/repository-layout/index.ts";
-import type { Warn } from "../changes/index.ts";
+import type { Remote, Warn } from "../changes/index.ts";
 import { warnOnce } from "../local/index.ts";
 import { detached, readListings } from "./listings.ts";
 import type { ManagedPath } from "./managed-paths.ts";
@@ -13,12 +13,14 @@ import { restoreHeaders } from "./rollback-headers.ts";
 export class Rollback {
   readonly #edit: RepositoryEdit;
   readonly #old: RepositoryFiles;
+  readonly #remote: Remote;
   readonly #warn: Warn;
 
-  constructor(edit: RepositoryEdit, old: RepositoryFiles, warn: Warn) {
+  constructor(edit: RepositoryEdit, old: RepositoryFiles, remote: Remote) {
+    this.#remote = remote;
     this.#edit = edit;
     this.#old = old;
-    this.#warn = warnOnce(warn);
+    this.#warn = warnOnce(remote.warn);
   }
 
   /** `managed` are the paths that differ. An index among them is restored whole, and any other only for these packages. */
@@ -31,7 +33,10 @@ export class Rollback {
         own.map((index) => [index, format] as const),
       ),
     );
-    await restoreHeaders(this.#edit, this.#old, [...indices.keys()]);
+    await restoreHeaders(this.#edit, this.#old, {
+      indices: [...indices.keys()],
+      remote: this.#remote,
+    });
     for (const [index, format] of indices)
       await this.#restoreIndex(
         index,

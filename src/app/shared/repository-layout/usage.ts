@@ -62,7 +62,7 @@ async function apt({ url, id, list, suite: wanted }: Place): Promise<Commands> {
   const others = suites.filter((one) => one !== suite).slice(0, 16);
   const names = (await list(`dists/${suite}`)).filter(isAptName).slice(0, 16);
   const tables = await Promise.all(names.map((name) => list(`dists/${suite}/${name}`)));
-  const components = names.filter((_, i) => tables[i]?.length).join(" ");
+  const components = names.filter((_, i) => tables[i]?.length).join(" ") || "main";
   // A user may want several suites, and each may have its own key.
   const name = suite === "stable" ? id : `${id.slice(0, 150)}_${suite.replaceAll("+", "_")}`;
   const keyring = `/etc/apt/keyrings/${name}.asc`;

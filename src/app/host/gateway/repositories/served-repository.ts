@@ -43,9 +43,13 @@ export class ServedRepository {
     return this.entry(`${markerDirectory}/${format}`) !== undefined;
   }
 
-  /** The entries of a small directory; none if it is absent or large. */
+  /** The entries of a small directory; none if it is absent or large. Follows links. */
   list(path: string): readonly NamedEntry[] {
-    const entry = this.entry(path);
+    const { record, tree } = this.place;
+    const names = this.inTree(path).split("/").filter(Boolean);
+    const found = resolvePath(this.host, { record, tree, names });
+    const entry =
+      found && "names" in found ? this.host.archive.entry(record, tree, found.names) : undefined;
     const isSmall = entry?.kind === "directory" && entry.count <= namesMax;
     return isSmall ? this.host.archive.directories.list(entry.root) : [];
   }
