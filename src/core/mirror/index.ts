@@ -262,6 +262,7 @@ export type { PathSet } from "./tree/mirrored-set.ts";
 export { MirroredSet } from "./tree/mirrored-set.ts";
 export {
   exportCollisions,
+  foldName,
   isPlainTreeName,
   isSealedTreeName,
   isStagingTreeName,

@@ -18,6 +18,7 @@ import {
   writeTexts,
 } from "../../support/hosts/sole-writer.ts";
 import { draws } from "../../support/scope.ts";
+import { limitedVolume } from "../../support/storage/limited-volumes.ts";
 
 const operations = [
   "rename",
@@ -70,8 +71,8 @@ const isAbove = (a: string, b: string): boolean => b.startsWith(`${a}/`);
 const conflicts = (files: Texts, path: string): boolean =>
   Object.keys(files).some((other) => isAbove(other, path) || isAbove(path, other));
 
-function drawFiles(random: Prng, texts: readonly string[]): Texts {
-  const names = ["a", "b", "c", "InRelease", ".smalti-part", ".smalti-export"];
+function drawFiles(random: Prng, texts: readonly string[], first: string): Texts {
+  const names = [first, "b", "c", "InRelease", ".smalti-part", ".smalti-export"];
   const files: Record<string, string> = {};
   for (let i = 0; i < 12; i++) {
     const path = Array.from(
@@ -83,11 +84,13 @@ function drawFiles(random: Prng, texts: readonly string[]): Texts {
   return files;
 }
 
-/** Puts files, links, hard links, pipes and empty directories in the way. */
-function interfere(copy: string, outside: string, random: Prng): void {
+/** Puts files, links, hard links, pipes and empty directories in the way. On exFAT, it avoids the name that has two spellings. */
+function interfere(copy: string, outside: string, random: Prng, isLimited: boolean): void {
   const directory = new LocalDirectory(copy, { clears: "anything" });
   const kinds = ["mine", `>${outside}`, `>${outside}/a`, "hard link", "pipe", "directory"];
-  for (const [path, kind] of Object.entries(drawFiles(random, kinds))) {
+  for (const [path, kind] of Object.entries(
+    drawFiles(random, isLimited ? ["mine", "directory"] : kinds, isLimited ? "d" : "a"),
+  )) {
     const made = `${outside}-made`;
     if (kind === "hard link") linkSync(join(outside, "a"), made);
     else if (kind === "pipe") execFileSync("mkfifo", [made]);
@@ -102,16 +105,22 @@ describe("whatever happens, each path holds its old or its new content", () => {
   const { at, open, publish } = useSoleWriter();
   const precious = { a: "precious", "b/a": "precious too" };
   const commands = {
-    get: (top: string) =>
+    get: (top: string, state: string) =>
       download(
         { ...open(), target: "t" },
-        { to: `${top}/www/t`, delete: true, maxDelete: 1, cacheDirectory: `${top}/state` },
+        {
+          to: `${top}/www/t`,
+          delete: true,
+          maxDelete: 1,
+          cacheDirectory: state,
+          onWarning: () => undefined,
+        },
       ),
-    export: (top: string) =>
+    export: (top: string, state: string) =>
       exportWebRoot({
         ...open(),
         directory: `${top}/www`,
-        stateDirectory: `${top}/state`,
+        stateDirectory: state,
         keepDeletedMs: 0,
         maxDelete: 1,
       }),
@@ -135,10 +144,16 @@ describe("whatever happens, each path holds its old or its new content", () => {
     }
   });
 
-  for (const [name, run] of Object.entries(commands))
-    test(name, async () => {
+  const cases = Object.entries(commands).flatMap(([name, run]) =>
+    ([undefined, "exfat", "share"] as const).map((volume) => ({ name, run, volume })),
+  );
+  for (const { name, run: runBelow, volume } of cases)
+    test(`${name} on ${volume ?? "an ordinary file system"}`, async (t) => {
       const random = new Prng(1);
-      const top = at(name);
+      const top = volume === undefined ? at(name) : limitedVolume(t, volume);
+      const state = volume === undefined ? `${top}/state` : at(`state-${name}-${volume}`);
+      const run = (directory: string) => runBelow(directory, state);
+      const isExfat = volume === "exfat";
       const copy = `${top}/www/t`;
       const outside = `${top}/outside`;
       writeTexts(outside, precious);
@@ -146,17 +161,24 @@ describe("whatever happens, each path holds its old or its new content", () => {
       const outcomes = new Set<string>();
       let wanted: Texts = {};
       let calls = 100;
-      for (let round = 0; round < draws(8, 48, 2000); round++) {
+      for (
+        let round = 0;
+        round < (volume === undefined ? draws(8, 48, 2000) : draws(8, 24, 200));
+        round++
+      ) {
         if (round % 8 === 0) {
-          wanted = drawFiles(random, [
-            "",
-            `${round}`,
-            `${round}`.repeat(300_000),
-            name === "get" ? `>${outside}` : ">a",
-          ]);
+          wanted = drawFiles(
+            random,
+            ["", `${round}`, `${round}`.repeat(300_000), name === "get" ? `>${outside}` : ">a"],
+            round % 16 === 8 ? "A" : "a",
+          );
           await publish("t", wanted);
+          if (isExfat)
+            wanted = Object.fromEntries(
+              Object.entries(wanted).filter(([, text]) => !text.startsWith(">")),
+            );
         }
-        interfere(copy, outside, random);
+        interfere(copy, outside, random, isExfat);
         const old = readTexts(copy);
         const strike = (path: string): never => {
           throw Object.assign(new Error("injected"), {
@@ -180,6 +202,8 @@ describe("whatever happens, each path holds its old or its new content", () => {
         const found = readTexts(copy);
         for (const path of Object.keys({ ...old, ...wanted, ...found })) {
           if (path.split("/").some(isScratchName)) continue;
+          // On exFAT, an error may leave a name absent, or a directory in its old spelling. The next run corrects both.
+          if (isExfat && /(^|\/)a(\/|$)/i.test(path)) continue;
           assert.ok(
             found[path] === wanted[path] || (!hasSucceeded && found[path] === old[path]),
             `round ${round}: ${path}`,

@@ -7,6 +7,7 @@ import type { CopyPlan, CopyStep } from "./copy-plan.ts";
 import { Target } from "./export-target.ts";
 import { type ExportResult, fillTarget, type MissingLeaf } from "./export-tree.ts";
 import { itemOf, type Part, rowOf, type Stamp, stampOf } from "./listing.ts";
+import { SpareFiles } from "./spare-files.ts";
 import { writeRanks } from "./write-rank.ts";
 
 /** Entries that are in memory at once. The link is idle for a round trip between two batches. */
@@ -34,6 +35,7 @@ export async function applyPlan(
   const { files, links } = plan.current;
   const result = { files: files + links, bytes: 0, unchanged: files };
   const writer = plan.hasWork ? index?.rewrite() : undefined;
+  const spare = new SpareFiles(destination.directory, plan.extraneous);
   let doneBytes = 0;
   const progress = { onBytes: (done: number) => onBytes?.(doneBytes + done) };
   // Indices wait for the content of all batches. They get no stamps then, so the next run reads them once.
@@ -54,7 +56,10 @@ export async function applyPlan(
   const applyAll = async (): Promise<void> => {
     for (const steps of stepBatches(plan.steps, batchEntries)) {
       const stamps = new Map<string, Stamp>();
-      const target = new Target(destination, (path, stat) => stamps.set(path, stampOf(stat)));
+      const target = new Target(destination, {
+        spare,
+        onFile: (path, stat) => stamps.set(path, stampOf(stat)),
+      });
       await fill(
         target,
         leavesOf(plan, steps),

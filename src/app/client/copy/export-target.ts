@@ -1,10 +1,8 @@
-import { createHash, type Hash } from "node:crypto";
 import {
   constants,
   createReadStream,
   lstatSync,
   readdirSync,
-  readFileSync,
   readlinkSync,
   renameSync,
   type Stats,
@@ -16,13 +14,19 @@ import { type FileHandle, open, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { type LocalDirectory, lstatIfPresent, type OwnedDestination } from "../directory/index.ts";
+import {
+  isUnsupported,
+  type LocalDirectory,
+  lstatIfPresent,
+  type OwnedDestination,
+} from "../directory/index.ts";
 import { type MirrorClient, withPath } from "../verify/index.ts";
+import { digestOfFile, hashFile, type SpareFiles } from "./spare-files.ts";
 
 export type File = Extract<Leaf, { kind: "file" }>;
 
 /** Called for each file that has the right content. If the file was read, `stat` is from before that. */
-export type OnFile = (path: string, stat: Stats) => void;
+type OnFile = (path: string, stat: Stats) => void;
 
 /** Writes verified content into a destination. */
 export class Target {
@@ -32,7 +36,13 @@ export class Target {
   readonly #isNew = new Map<string, boolean>();
   readonly #onFile: OnFile | undefined;
 
-  constructor(destination: OwnedDestination, onFile?: OnFile) {
+  readonly #spare: SpareFiles | undefined;
+
+  constructor(
+    destination: OwnedDestination,
+    { onFile, spare }: { readonly onFile?: OnFile; readonly spare?: SpareFiles } = {},
+  ) {
+    this.#spare = spare;
     this.#destination = destination;
     this.#directory = destination.directory;
     this.#onFile = onFile;
@@ -49,17 +59,35 @@ export class Target {
     if (this.#isNew.get(dirname(path))) return false;
     const fullPath = this.#directory.pathOf(path);
     const stat = lstatIfPresent(fullPath);
-    if (stat === undefined || !isLike(stat, file)) return false;
-    const isSmall = stat.size <= limits.blobChunkBytes;
-    const hash = isSmall
-      ? createHash("sha256").update(readFileSync(fullPath))
-      : await hashFile(fullPath);
-    const isSame = hash.digest("hex") === file.digest;
+    if (!stat?.isFile() || stat.size !== file.size) return false;
+    if (!isLike(stat, file) && this.#destination.abilities.has("modes")) return false;
+    const isSame = (await digestOfFile(fullPath, stat.size)) === file.digest;
     if (isSame) this.#onFile?.(path, stat);
     return isSame;
   }
 
+  /** Copies a file from another path of the destination. Returns false if none has its content. */
+  async reuse(path: string, file: File): Promise<boolean> {
+    const source = await this.#spare?.find(file);
+    if (source === undefined) return false;
+    const temporary = this.#destination.temporary();
+    // The source may change meanwhile, so the copy is verified.
+    await writeFile(temporary, createReadStream(source), {
+      ...creationOf(file),
+      flush: file.size > limits.packedBlobBytesMax,
+    });
+    if ((await digestOfFile(temporary, file.size)) !== file.digest) return false;
+    this.#commit(path, temporary, file);
+    return true;
+  }
+
   link(path: string, target: string): void {
+    if (!this.#destination.abilities.has("links")) {
+      // What the path had before is outdated.
+      this.#directory.remove(path);
+      this.#destination.leftOut.add("links", path);
+      return;
+    }
     const fullPath = this.#directory.pathOf(path);
     const isLink = this.#directory.stat(path)?.isSymbolicLink() === true;
     if (isLink && readlinkSync(fullPath, "buffer").equals(Buffer.from(target))) return;
@@ -102,10 +130,13 @@ export class Target {
   ): Promise<void> {
     const partial = this.#destination.partial(file.digest);
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
-    const handle = await open(partial, flags, 0o600);
+    const handle = await open(partial, flags, creationOf(file).mode);
     try {
       await client.large(file, fileSink(handle, partial, onBytes));
-      await handle.chmod(this.#modeOfNew(file));
+      // An earlier run may have created it for another path.
+      await handle.chmod(this.#modeOfNew(file)).catch((error: unknown) => {
+        if (!isUnsupported(error)) throw error;
+      });
       const verified = await handle.stat();
       // No run resumes this name: after a failed sync, a second one would succeed without the lost pages.
       const complete = this.#destination.temporary();
@@ -129,6 +160,7 @@ export class Target {
 
   #commit(path: string, temporary: string, file: File): void {
     const written = this.#directory.moveIn(temporary, path);
+    if (file.executable && !isLike(written, file)) this.#destination.leftOut.add("modes", path);
     // Renaming changes the ctime. Another process may have replaced or edited the file since then.
     const stat = this.#onFile && lstatIfPresent(this.#directory.pathOf(path));
     if (stat?.ino === written.ino && stat.mtimeMs === written.mtimeMs && stat.size === file.size)
@@ -168,11 +200,4 @@ function fileSink(
     },
     reset: () => handle.truncate(0),
   };
-}
-
-async function hashFile(path: string): Promise<Hash> {
-  const hash = createHash("sha256");
-  for await (const piece of createReadStream(path, { highWaterMark: limits.blobChunkBytes }))
-    hash.update(piece as Buffer);
-  return hash;
 }

@@ -12,7 +12,7 @@ import { contentRank, writeRank, writeRanks } from "./write-rank.ts";
 export interface ExportResult {
   /** Number of files and links in the directory that belong to the export, including unchanged ones. */
   readonly files: number;
-  /** Bytes of content written, without unchanged files. */
+  /** Bytes of content that were downloaded. */
   readonly bytes: number;
   /** Files that already had the right content. */
   readonly unchanged: number;
@@ -24,6 +24,8 @@ interface ExportProgress {
   readonly onProgress?: (done: number, total: number) => void;
   /** Called with the bytes of all finished files, plus those received so far of the current large file. */
   readonly onBytes?: (done: number) => void;
+  /** Called for what the file system cannot store, such as links. */
+  readonly onWarning?: ((message: string) => void) | undefined;
 }
 
 /** With fewer medium files, a shared response saves less than resuming an interrupted download can. */
@@ -44,7 +46,8 @@ export async function exportTree(
   to: { readonly directory: string } & ExportProgress,
 ): Promise<ExportResult> {
   const [only] = leaves.size === 1 ? leaves.keys() : [];
-  return copyLeaves(client, leaves, { ...to, only });
+  const { onWarning = (message) => process.emitWarning(message) } = to;
+  return copyLeaves(client, leaves, { ...to, only, onWarning });
 }
 
 /** Like {@link exportTree}, with control over the ownership of the directory. */
@@ -54,9 +57,10 @@ export function copyLeaves(
   to: { readonly directory: string } & ExportProgress & DestinationOptions,
 ): Promise<ExportResult> {
   return withDestination(to.directory, to, async (destination) => {
-    const groups = destination.distinguishesNames() ? [] : exportCollisions(leaves.keys());
+    const groups = destination.abilities.has("names") ? [] : exportCollisions(leaves.keys());
     refuseCollisions(groups[0] && { first: groups[0], count: groups.length });
     const result = await fillTarget(client, leaves, new Target(destination), to);
+    for (const warning of destination.leftOut.take(to.directory)) to.onWarning?.(warning);
     // Other partial files may belong to other leaves.
     if (to.only !== undefined) destination.discard({ keepsPartial: false });
     return result;
@@ -91,9 +95,9 @@ export async function fillTarget(
     progress.onProgress?.(result.files, leaves.size);
     progress.onBytes?.(unchangedBytes + result.bytes);
   };
-  const missing = await prepareLeaves(target, leaves, (unchanged) => {
-    result.unchanged += 1;
-    unchangedBytes += unchanged.size;
+  const missing = await prepareLeaves(target, leaves, (local, isUnchanged) => {
+    result.unchanged += Number(isUnchanged);
+    unchangedBytes += local.size;
     count(0);
   });
   const onOffset = (offset: number): void =>
@@ -185,7 +189,7 @@ async function writeBulk(
 async function prepareLeaves(
   target: Target,
   leaves: ReadonlyMap<string, Leaf>,
-  onUnchanged: (file: File) => void,
+  onLocal: (file: File, isUnchanged: boolean) => void,
 ): Promise<readonly (readonly MissingLeaf[])[]> {
   const missing = writeRanks.map((): MissingLeaf[] => []);
   let yieldAtMs = 0;
@@ -195,19 +199,25 @@ async function prepareLeaves(
       yieldAtMs = performance.now() + yieldIntervalMs;
     }
     target.prepare(path);
-    if (leaf.kind === "file" && (await target.has(path, leaf))) onUnchanged(leaf);
-    else missing[writeRank(path, leaf)]?.push([path, leaf]);
+    const rank = writeRank(path, leaf);
+    if (leaf.kind === "file" && (await target.has(path, leaf))) onLocal(leaf, true);
+    else if (leaf.kind === "file" && rank === contentRank && (await target.reuse(path, leaf)))
+      onLocal(leaf, false);
+    else missing[rank]?.push([path, leaf]);
   }
   return missing;
 }
 
 /** Throws NAMES_COLLIDE if there are any. */
-export function refuseCollisions(collisions: Collisions | undefined): void {
+export function refuseCollisions(
+  collisions: Collisions | undefined,
+  advice = "fetch them one by one with: smalti cat TREE/PATH",
+): void {
   if (collisions === undefined) return;
   const { first, count } = collisions;
   const others = count > 1 ? ` (and ${count - 1} more such groups)` : "";
   throw new ExportError(
     "NAMES_COLLIDE",
-    `this file system ignores case or Unicode form, so these names collide: ${first.map((path) => JSON.stringify(path)).join(", ")}${others}; fetch them one by one with: smalti cat TREE/PATH`,
+    `this file system ignores case or Unicode form, so these names collide: ${first.map((path) => JSON.stringify(path)).join(", ")}${others}; ${advice}`,
   );
 }

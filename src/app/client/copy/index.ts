@@ -11,7 +11,7 @@
 export { compareLocal } from "./compare-local.ts";
 export { isKnownCopy } from "./copy-index.ts";
 export type { WithheldFile } from "./copy-plan.ts";
-export { copyLeaves, type ExportResult, exportTree } from "./export-tree.ts";
+export { copyLeaves, type ExportResult, exportTree, refuseCollisions } from "./export-tree.ts";
 export { pairDirectories } from "./pair-directories.ts";
 export { type CopyOptions, type CopyResult, progressOf, updateCopy } from "./update-copy.ts";
 export { contentRank, isIndexPath, writeRank } from "./write-rank.ts";

@@ -1,4 +1,5 @@
 import { mkdirSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import {
@@ -35,6 +36,9 @@ import {
 import { CopyRecord, type CopyState } from "./copy-record.ts";
 import { type ExportResult, refuseCollisions } from "./export-tree.ts";
 import { findObstacles, replacedFiles } from "./obstacles.ts";
+
+/** FUSE takes the other spellings of a removed name to exist for another second. */
+const nameCacheMs = 1100;
 
 /** How a local copy is checked and changed. */
 export interface CopyOptions {
@@ -158,7 +162,7 @@ async function planAndApply(
   const plan = changes ?? (await planAll(run, options));
   const trusted = changes && run.last;
   try {
-    const distinguishesNames = destination.distinguishesNames();
+    const distinguishesNames = destination.abilities.has("names");
     if (!distinguishesNames) refuseCollisions(plan.collisions);
     options.signal?.throwIfAborted();
     checkFilter(run, plan, options);
@@ -171,6 +175,8 @@ async function planAndApply(
       onBytes: progressOf(plan.bytes, options),
     });
     deleteRest?.();
+    const { onWarning = (message) => process.emitWarning(message) } = options;
+    for (const warning of destination.leftOut.take(run.directory)) onWarning(warning);
     destination.discard({ keepsPartial: false });
     const result = { ...written, ...report(plan, options), isPartial: changes !== undefined };
     const hasExtraneous = !deleteRest && (result.extraneous > 0 || trusted?.hasExtraneous === true);
@@ -249,7 +255,7 @@ function checkFilter(
 
 /** Deletes the extraneous files that cannot wait, and returns how to delete the others. Throws TOO_MANY_DELETIONS. */
 async function removeObstacles(
-  { client, destination: { directory } }: Run,
+  { client, destination: { directory, abilities } }: Run,
   { plan, trusted }: { readonly plan: CopyPlan; readonly trusted: CopyState | undefined },
   { maxDelete: share = defaultMaxDelete }: CopyOptions,
 ): Promise<() => void> {
@@ -261,6 +267,8 @@ async function removeObstacles(
   refuseMassDeletion(deleted, { total, where: directory.root, share });
   const obstacles = findObstacles(plan, directory.root);
   for (const path of obstacles) directory.remove(path);
+  const mayBeFuse = process.platform === "linux" && obstacles.size > 0 && plan.bytes > 0;
+  if (mayBeFuse && !abilities.has("names")) await sleep(nameCacheMs);
   return () => {
     for (const path of plan.extraneous) if (!obstacles.has(path)) directory.remove(path);
   };

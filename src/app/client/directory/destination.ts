@@ -7,12 +7,12 @@ import {
   rmSync,
   type Stats,
   unlinkSync,
-  writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Digest, hasCode, isDigest, shellQuote } from "../../../core/base/index.ts";
 import { directoriesAbove, realPath, scratchName } from "../local/index.ts";
+import { Abilities, LeftOut } from "./abilities.ts";
 import { ExportError } from "./export-error.ts";
 import {
   type Clearance,
@@ -104,6 +104,8 @@ async function tryLockScratch(scratch: string): Promise<FileLock | undefined> {
 export class OwnedDestination {
   readonly directory: LocalDirectory;
   readonly scratch: string;
+  readonly abilities: Abilities;
+  readonly leftOut: LeftOut = new LeftOut();
   readonly #lock: FileLock;
   readonly #run = randomUUID();
   #names = 0;
@@ -111,6 +113,7 @@ export class OwnedDestination {
   constructor(directory: LocalDirectory, scratch: string, lock: FileLock) {
     this.directory = directory;
     this.scratch = scratch;
+    this.abilities = new Abilities(scratch);
     this.#lock = lock;
   }
 
@@ -135,14 +138,6 @@ export class OwnedDestination {
       "DESTINATION_BUSY",
       `another program has changed the unfinished files in ${this.directory.root}; stop it, and try again`,
     );
-  }
-
-  /** Whether the file system distinguishes names that differ only in case, Unicode form or invisible characters. */
-  distinguishesNames(): boolean {
-    const name = "probe-\u00e9";
-    writeFileSync(join(this.scratch, name), "");
-    const others = [name.toUpperCase(), name.normalize("NFD"), name.replace("b", "b\u200b")];
-    return !others.some((other) => existsSync(join(this.scratch, other)));
   }
 
   /** Removes the unfinished files of this run and of earlier ones. */

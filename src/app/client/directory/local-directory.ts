@@ -1,4 +1,5 @@
 import {
+  appendFileSync,
   closeSync,
   constants,
   copyFileSync,
@@ -9,16 +10,19 @@ import {
   openSync,
   readdirSync,
   readlinkSync,
+  readSync,
   renameSync,
   rmdirSync,
   rmSync,
   type Stats,
   symlinkSync,
   unlinkSync,
+  writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { hasCode, limits } from "../../../core/base/index.ts";
 import { directoriesAbove, scratchName } from "../local/index.ts";
+import { isUnsupported } from "./abilities.ts";
 import { ExportError } from "./export-error.ts";
 
 /** What may be removed to make way: nothing, directories without files, or anything. */
@@ -70,6 +74,7 @@ export class LocalDirectory {
       const stat = this.lstat(parent);
       if (stat?.isDirectory()) continue;
       if (stat !== undefined) this.#clearFile(parent);
+      this.beforeNaming?.(parent);
       mkdirSync(this.pathOf(parent), { recursive: true });
       isNew = true;
     }
@@ -85,6 +90,7 @@ export class LocalDirectory {
     this.#options.beforeChange?.();
     this.makeParents(path);
     if (this.lstat(path)?.isDirectory()) this.#clearDirectory(path);
+    this.beforeNaming?.(path);
     try {
       renameSync(source, this.pathOf(path));
       return stat;
@@ -110,6 +116,9 @@ export class LocalDirectory {
   protected lstat(path: string): Stats | undefined {
     return lstatIfPresent(this.pathOf(path));
   }
+
+  /** Called before a path is created or replaced. */
+  protected beforeNaming?(path: string): void;
 
   #clearFile(path: string): void {
     const file = this.pathOf(path);
@@ -173,8 +182,25 @@ function moveAcross(
 
 /** The gate for local copies. Like a download, a large one is synced. No later run may adopt `temporary`. */
 export function copyDurably(source: string, temporary: string): void {
-  copyFileSync(source, temporary, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+  try {
+    copyFileSync(source, temporary, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+  } catch (error) {
+    // That call also sets the mode.
+    if (!isUnsupported(error)) throw error;
+    copyBytes(source, temporary);
+  }
   if (lstatSync(temporary).size > limits.packedBlobBytesMax) syncPath(temporary);
+}
+
+function copyBytes(source: string, temporary: string): void {
+  writeFileSync(temporary, "", { flag: "wx", mode: lstatSync(source).mode });
+  const [from, buffer] = [openSync(source, "r"), Buffer.allocUnsafe(limits.blobChunkBytes)];
+  try {
+    for (let length = readSync(from, buffer); length > 0; length = readSync(from, buffer))
+      appendFileSync(temporary, buffer.subarray(0, length));
+  } finally {
+    closeSync(from);
+  }
 }
 
 /** Removes a scratch file or link, if it exists. */

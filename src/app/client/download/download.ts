@@ -96,6 +96,7 @@ async function downloadLeaf(
     directory,
     only: name,
     respectsOuter: true,
+    onWarning: options.onWarning,
     clears: options.delete === true ? "empty" : "nothing",
     onBytes: progressOf(leaf.kind === "file" ? leaf.size : 0, options),
     onBusy: () => {

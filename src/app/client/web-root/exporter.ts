@@ -8,14 +8,16 @@ import { defaultMaxDelete } from "../local/index.ts";
 import { internalsOf, NoHonestServerError } from "../verify/index.ts";
 import { DelayedExport } from "./delayed-export.ts";
 import type { WebRootExportOptions, WebRootUpdate } from "./export-options.ts";
+import { HookSchedule, type WrittenState } from "./hook-schedule.ts";
 import type { Ownership } from "./ownership.ts";
 import { MetadataWriter } from "./proofs/metadata-writer.ts";
 import type { Records } from "./records.ts";
 import { type Moment, momentOf } from "./remove-files.ts";
-import { runHook } from "./run-hook.ts";
 import { WebRoot } from "./web-root.ts";
 
 const pollMs = 500;
+/** How long an update, a hook or a pause may delay a takedown, milliseconds. */
+const takedownPollMs = 2000;
 /** The longest pause after failures, milliseconds. */
 const retryMsMax = 30_000;
 const cachedNodesMax = 4096;
@@ -45,7 +47,11 @@ export class Exporter {
   /** The state whose proofs this process has last written. */
   #proven: VerifiedHead | undefined;
   /** What the hook is told about. */
-  #written: Pick<VerifiedHead, "height" | "logSize" | "leaseS"> | undefined;
+  #written: WrittenState | undefined;
+  readonly #hook: HookSchedule;
+  /** When the notices were last looked at, milliseconds of the monotonic clock. */
+  #noticesAtMs = performance.now();
+  #isPolling = false;
   #reportedHeight: number | undefined;
   #totals = { files: 0, bytes: 0, deleted: 0, omitted: 0 };
 
@@ -53,6 +59,7 @@ export class Exporter {
     const { trees, tracer, signal, periodMs, onWarning } = options;
     this.#options = options;
     this.#keepDeletedMs = options.keepDeletedMs ?? defaultKeepDeletedMs;
+    this.#hook = new HookSchedule(options);
     this.#metadata = new MetadataWriter({ ...options, name: options.metadataName });
     this.#root = new WebRoot({
       ...options,
@@ -66,6 +73,8 @@ export class Exporter {
         onWarning?.(
           `note: ${count} files in ${directory} are not in the tree, and are deleted after --keep-deleted`,
         ),
+      onTakenDown: () => this.#hook.noteTakedown(),
+      untilHookEnds: () => this.#hook.untilIdle(),
       onOmitted: ({ path, detail }) => {
         this.#totals.omitted++;
         onWarning?.(`omitted: ${path}: ${detail}`);
@@ -75,22 +84,17 @@ export class Exporter {
       periodMs === undefined ? undefined : new DelayedExport(options, this.#root, periodMs);
   }
 
-  async once(): Promise<WebRootUpdate> {
-    let update: WebRootUpdate;
-    try {
-      update = await this.#update();
+  once(): Promise<WebRootUpdate> {
+    return this.#followingTakedowns(async () => {
+      const update = await this.#update();
       this.#throwIfStalled();
-    } catch (error) {
-      if (transientCodes.test(codeOf(error)) || isOutOfSpace(error))
-        await this.#announce().catch((second) => this.#options.onWarning?.(messageOf(second)));
-      throw error;
-    }
-    await this.#announce();
-    return update;
+      await this.#announce();
+      return update;
+    });
   }
 
   /** Runs until the signal aborts. A failing hook, or a stalled tree, does not delay the other updates. */
-  async follow(): Promise<never> {
+  follow(): Promise<never> {
     const update = this.#withBackoff(() => this.#update());
     const announce = this.#withBackoff(() => this.#announce());
     const retryStalled = this.#withBackoff(async () => {
@@ -99,11 +103,60 @@ export class Exporter {
       await this.#update();
       this.#throwIfStalled();
     });
-    for (;;) {
-      await update();
-      await announce();
-      await sleep(pollMs, undefined, { signal: this.#options.signal });
-      await retryStalled();
+    return this.#followingTakedowns(async () => {
+      for (;;) {
+        await update();
+        await announce();
+        await sleep(pollMs, undefined, { signal: this.#options.signal });
+        await retryStalled();
+      }
+    });
+  }
+
+  /** Runs `work`. However long it takes and however it fails, a takedown reaches the directory and the hook. */
+  async #followingTakedowns<T>(work: () => Promise<T>): Promise<T> {
+    const { signal, onWarning } = this.#options;
+    const ended = new AbortController();
+    // The update meets and reports the same errors.
+    const poll = (): void => void this.#pollTakedowns(ended.signal).catch(() => undefined);
+    const timer = setInterval(poll, takedownPollMs);
+    try {
+      return await work();
+    } catch (error) {
+      const isPassing = transientCodes.test(codeOf(error)) && codeOf(error) !== "HOOK_FAILED";
+      if (!signal?.aborted && (isPassing || isOutOfSpace(error) || this.#needsHookAfter(error)))
+        await this.#announce().catch((second) => onWarning?.(messageOf(second)));
+      throw error;
+    } finally {
+      clearInterval(timer);
+      ended.abort();
+      await this.#hook.untilIdle();
+    }
+  }
+
+  #needsHookAfter(error: unknown): boolean {
+    return this.#hook.hasTakedown && codeOf(error) !== "HOOK_FAILED";
+  }
+
+  async #pollTakedowns(ended: AbortSignal): Promise<void> {
+    if (this.#isPolling || performance.now() < this.#noticesAtMs + takedownPollMs / 2) return;
+    const { client, lock } = this.#options;
+    this.#isPolling = true;
+    const newest = await client
+      .newestHead()
+      .then(async (head) => {
+        this.#root.admit(head);
+        await this.#root.loadNotices(head);
+        return head;
+      })
+      .finally(() => {
+        this.#isPolling = false;
+      });
+    if (ended.aborted || !lock.isHeld()) return;
+    try {
+      this.#applyLoaded(newest);
+    } finally {
+      if (this.#root.mayBeCopied) await this.#hook.announceTakedown(this.#written?.height ?? 0);
     }
   }
 
@@ -121,6 +174,7 @@ export class Exporter {
     const update = await (this.#delayed
       ? this.#updateDelayed(newest, this.#delayed)
       : this.#updateNewest(newest));
+    for (const warning of this.#root.leftOut.take(directory)) this.#options.onWarning?.(warning);
     if (this.#stalled.size === 0) await this.#options.ownership.save({ wasComplete: true });
     return update;
   }
@@ -137,8 +191,8 @@ export class Exporter {
     // Servers have different sets of cosignatures for one lease, and some have an older lease.
     const isNew = before?.logSize !== newest.logSize || newest.leaseS > before.leaseS;
     const head = isNew ? newest : before;
-    const trees = await root.selectTrees(head);
     await this.#applyTakedowns(head);
+    const trees = await root.selectTrees(head);
     await root.claim(head, trees);
     await root.plan(head, trees, totals);
     totals.deleted += root.removeExpired(trees, await this.#now(head));
@@ -181,11 +235,20 @@ export class Exporter {
   }
 
   async #applyTakedowns(newest: VerifiedHead): Promise<void> {
+    await this.#root.loadNotices(newest);
+    this.#noticesAtMs = performance.now();
+    this.#applyLoaded(newest);
+  }
+
+  #applyLoaded(newest: VerifiedHead): void {
     const { trees = this.#root.trees, records } = this.#options;
-    await this.#root.applyTakedowns(newest, trees, this.#totals);
-    // They must reach downstream copies even if a later step fails.
-    if (records.announced === undefined)
-      this.#written ??= { height: newest.height, logSize: 0, leaseS: 0 };
+    try {
+      this.#root.applyTakedowns(trees, this.#totals);
+    } finally {
+      // They must reach downstream copies even if a later step fails.
+      if (records.announced === undefined)
+        this.#written ??= { height: newest.height, logSize: 0, leaseS: 0 };
+    }
   }
 
   /** Runs a step for each tree that is not stalled. Returns those for which it succeeded. */
@@ -216,10 +279,7 @@ export class Exporter {
     throw error;
   }
 
-  #finish(
-    state: Pick<VerifiedHead, "height" | "logSize" | "leaseS">,
-    trees: readonly string[],
-  ): WebRootUpdate {
+  #finish(state: WrittenState, trees: readonly string[]): WebRootUpdate {
     const { directory, records, onUpdate } = this.#options;
     const update = { height: state.height, directory, trees, ...this.#totals };
     if (this.#isStuck(trees)) {
@@ -237,20 +297,9 @@ export class Exporter {
     return update;
   }
 
-  /** Runs the hook, unless it has succeeded for the directory as it is now. */
   async #announce(): Promise<void> {
-    const { hook, directory, records, signal } = this.#options;
-    if (hook === undefined || this.#written === undefined || !this.#root.mayBeCopied) return;
-    const { height, logSize, leaseS } = this.#written;
-    const state = `${logSize} ${leaseS}`;
-    if (records.announced === state) return;
-    const variables = {
-      SMALTI_EXPORT_DIR: directory,
-      SMALTI_EXPORT_HEIGHT: `${height}`,
-      SMALTI_EXPORT_REASON: records.announced?.startsWith(`${logSize} `) ? "lease" : "update",
-    };
-    await runHook(hook, variables, signal);
-    records.announce(state);
+    if (this.#written !== undefined && this.#root.mayBeCopied)
+      await this.#hook.announce(this.#written);
   }
 
   /** Wraps work so that it is skipped for a growing time after transient failures. */

@@ -1,6 +1,6 @@
 // Gives the pending paths of a tree their content: other files first, and then all indices in quick succession.
 
-import { lutimesSync, symlinkSync } from "node:fs";
+import { symlinkSync } from "node:fs";
 import type { Digest } from "../../../core/base/index.ts";
 import { isInForce, type Leaf, type Notice, noticeCovers } from "../../../core/mirror/index.ts";
 import { contentRank, copyLeaves } from "../copy/index.ts";
@@ -25,6 +25,8 @@ export interface Placement {
   /** The takedown notices by content, lifted or not. */
   readonly notices: ReadonlyMap<Digest, readonly Notice[]>;
   readonly onOmitted: (omission: Omission) => void;
+  /** Resolves once no hook is copying the directory. */
+  readonly untilHookEnds: () => Promise<void>;
   /** Counts the paths that were written or adopted, and the downloaded bytes. */
   readonly totals: { files: number; bytes: number };
 }
@@ -39,6 +41,7 @@ export async function replaceFiles(placement: Placement): Promise<void> {
   const { ledger } = placement.tree;
   await placeContent(placement, () => true);
   for (const batch of ledger.withStatus("pending")) await stage(placement, batch);
+  await placement.untilHookEnds();
   for (const batch of ledger.withStatus("pending"))
     ledger.transact(batch, ({ path }) => place(placement, path));
 }
@@ -51,6 +54,7 @@ async function placeContent(
   for (const pending of ledger.withStatus("pending", contentRank)) {
     const batch = pending.filter(selects);
     await stage(placement, batch);
+    await placement.untilHookEnds();
     ledger.transact(batch, ({ path }) => place(placement, path));
     for (const { wanted } of batch) if (wanted) placement.staging.release(contentKey(wanted.leaf));
   }
@@ -74,14 +78,16 @@ async function stage(placement: Placement, batch: readonly PathRecord[]): Promis
       omissions.push(...(await downloadIfKept(placement, path, leaf)));
     else missing.set(contentKey(leaf), leaf);
   }
-  tree.ledger.transact(omissions, (omission) => {
-    const { path } = omission;
-    const record = tree.ledger.get(path);
-    if (record?.stored !== undefined) tree.directory.remove(path);
-    saveRecord(tree, { ...record, path, stored: undefined, status: "omitted", order: 0 });
-    placement.onOmitted(omission);
-  });
+  tree.ledger.transact(omissions, (omission) => omit(placement, omission));
   await download(placement, missing);
+}
+
+function omit({ tree, onOmitted }: Placement, omission: Omission): void {
+  const { path } = omission;
+  const record = tree.ledger.get(path);
+  if (record?.stored !== undefined) tree.directory.remove(path);
+  saveRecord(tree, { ...record, path, stored: undefined, status: "omitted", order: 0 });
+  onOmitted(omission);
 }
 
 /** A static mirror serves content only by its path. */
@@ -141,6 +147,9 @@ function place(placement: Placement, path: string): void {
   const record = ledger.get(path);
   if (record?.wanted === undefined || record.status !== "pending") return;
   const { leaf } = record.wanted;
+  // A notice may have arrived since the content was staged.
+  const omission = omissionOf(placement, path, leaf);
+  if (omission !== undefined) return omit(placement, omission);
   const content = contentKey(leaf);
   const timeS = Math.max(record.wanted.timeS, earliestTime(tree, record, content));
   const temporary = staging.temporary();
@@ -154,8 +163,10 @@ function place(placement: Placement, path: string): void {
     );
     ledger.setSharedTime(content, sharedS);
   }
-  lutimesSync(temporary, sharedS, sharedS);
-  const stored = { ...storedOf(directory.moveIn(temporary, path), content), timeS };
+  directory.setTime(path, sharedS, temporary);
+  const stat = directory.moveIn(temporary, path);
+  if (leaf.kind === "file" && leaf.executable) directory.expectExecutable(path, stat);
+  const stored = { ...storedOf(stat, content), timeS };
   saveRecord(tree, { ...record, stored, status: "current", order: 0 });
   totals.files++;
 }

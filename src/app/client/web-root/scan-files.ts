@@ -79,8 +79,13 @@ async function readFiles(tree: ExportedTree, paths: readonly string[]): Promise<
   });
 }
 
-async function readStored({ directory }: ExportedTree, path: string): Promise<Stored | undefined> {
+async function readStored(
+  { directory, ledger }: ExportedTree,
+  path: string,
+): Promise<Stored | undefined> {
   const stat = directory.stat(path);
   if (stat === undefined || stat.isDirectory()) return undefined;
-  return storedOf(stat, await readContentKey(directory.pathOf(path), stat));
+  const leaf = ledger.get(path)?.wanted?.leaf;
+  const executable = directory.isExecutable(stat, leaf?.kind === "file" && leaf.executable);
+  return storedOf(stat, await readContentKey(directory.pathOf(path), stat, executable));
 }

@@ -12,7 +12,7 @@ import {
 import { join } from "node:path";
 import { codeOf, hasCode } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { copyDurably, removeFile } from "../directory/index.ts";
+import { copyDurably, isUnsupported, removeFile } from "../directory/index.ts";
 import { scratchName } from "../local/index.ts";
 import { contentKey } from "./ledger.ts";
 import { type ExportedTree, findCopy, readContentKey } from "./stored-files.ts";
@@ -57,18 +57,17 @@ export class StagingArea {
     const staged = this.pathOf(content);
     const copy = findCopy(this.#tree, content);
     const left = lstatSync(staged, { throwIfNoEntry: false });
-    if (copy === undefined && left && (await readContentKey(staged, left)) === content) return true;
+    const executable =
+      left !== undefined && this.#tree.directory.isExecutable(left, file.executable);
+    if (copy === undefined && left && (await readContentKey(staged, left, executable)) === content)
+      return true;
     removeFile(staged);
     const source =
       copy ?? findCopy(this.#tree, contentKey({ ...file, executable: !file.executable }));
     if (source === undefined) return false;
     const temporary = this.temporary();
     if (source === copy) linkOrCopy(source, temporary);
-    else {
-      copyDurably(source, temporary);
-      const mode = statSync(temporary).mode & 0o666;
-      chmodSync(temporary, file.executable ? mode | ((mode & 0o444) >> 2) : mode);
-    }
+    else if (!copyWithMode(source, temporary, file)) return false;
     renameSync(temporary, staged);
     return true;
   }
@@ -80,6 +79,23 @@ export class StagingArea {
   /** Removes the directory with all its files. */
   clear(): void {
     rmSync(this.#root, { recursive: true, force: true });
+  }
+}
+
+/** Returns false if the file system cannot change a mode. */
+function copyWithMode(
+  source: string,
+  temporary: string,
+  { executable }: { readonly executable: boolean },
+): boolean {
+  copyDurably(source, temporary);
+  const mode = statSync(temporary).mode & 0o666;
+  try {
+    chmodSync(temporary, executable ? mode | ((mode & 0o444) >> 2) : mode);
+    return true;
+  } catch (error) {
+    if (isUnsupported(error)) return false;
+    throw error;
   }
 }
 

@@ -2,7 +2,7 @@
 // with the earliest, a path that returns to older content would look unmodified.
 
 import { createHash } from "node:crypto";
-import { createReadStream, lutimesSync, readFileSync, readlinkSync, type Stats } from "node:fs";
+import { createReadStream, readFileSync, readlinkSync, type Stats } from "node:fs";
 import { type Digest, limits } from "../../../core/base/index.ts";
 import { writeRank } from "../copy/index.ts";
 import { contentKey, type PathRecord, type Stored, type TreeLedger } from "./ledger.ts";
@@ -15,15 +15,17 @@ export interface ExportedTree {
   readonly directory: TreeDirectory;
 }
 
-const isExecutable = ({ mode }: Stats): boolean => (mode & 0o111) !== 0;
-
 /** Returns the record of a file or link with a known content key. */
 export function storedOf({ ino, size, mtimeMs }: Stats, content: string): Stored {
   return { content, inode: ino, size, mtimeMs, timeS: 0 };
 }
 
 /** Reads a file or link, and returns its content key. */
-export async function readContentKey(file: string, stat: Stats): Promise<string> {
+export async function readContentKey(
+  file: string,
+  stat: Stats,
+  executable: boolean,
+): Promise<string> {
   if (stat.isSymbolicLink()) return contentKey({ kind: "link", target: readlinkSync(file) });
   if (!stat.isFile()) return "special";
   const hash = createHash("sha256");
@@ -31,7 +33,7 @@ export async function readContentKey(file: string, stat: Stats): Promise<string>
   if (stat.size <= highWaterMark) hash.update(readFileSync(file));
   else for await (const piece of createReadStream(file, { highWaterMark })) hash.update(piece);
   const digest = hash.digest("hex") as Digest;
-  return contentKey({ kind: "file", digest, size: stat.size, executable: isExecutable(stat) });
+  return contentKey({ kind: "file", digest, size: stat.size, executable });
 }
 
 /** Whether a file still looks as recorded. The ctime says nothing, because each new hard link changes it. */
@@ -41,7 +43,8 @@ export function isIntact(
 ): boolean {
   const stat = stored && directory.stat(path);
   if (!stored || stat?.ino !== stored.inode || stat.size !== stored.size) return false;
-  if (stat.isFile() && isExecutable(stat) !== stored.content.endsWith("-x")) return false;
+  const executable = stored.content.endsWith("-x");
+  if (stat.isFile() && directory.isExecutable(stat, executable) !== executable) return false;
   return (
     stat.mtimeMs === stored.mtimeMs || stat.mtimeMs / 1000 === ledger.sharedTime(stored.content)
   );
@@ -66,7 +69,7 @@ export function saveRecord(tree: ExportedTree, record: PathRecord): void {
   if (latest?.stored === undefined) return ledger.setSharedTime(content, undefined);
   const { timeS } = latest.stored;
   if (timeS === 0 || timeS === sharedS || !isIntact(tree, latest)) return;
-  lutimesSync(tree.directory.pathOf(latest.path), timeS, timeS);
+  tree.directory.setTime(latest.path, timeS);
   ledger.setSharedTime(content, timeS);
 }
 

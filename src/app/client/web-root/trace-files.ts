@@ -1,6 +1,6 @@
 // The files by which the mirror checkers of Debian and Arch Linux measure how current a mirror is.
 
-import { lutimesSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { debianTrace } from "../../shared/static-layout/index.ts";
 import { directoriesAbove } from "../local/index.ts";
@@ -39,7 +39,7 @@ export function writeTraces(
     staging.open();
     const temporary = staging.temporary();
     writeFileSync(temporary, text, { flag: "wx" });
-    lutimesSync(temporary, timeS, timeS);
+    directory.setTime(path, timeS, temporary);
     directory.moveIn(temporary, path);
   };
   const changedS = Math.floor(ledger.state.changedMs / 1000);

@@ -1,22 +1,46 @@
-import { lstatSync, mkdirSync, realpathSync, type Stats } from "node:fs";
-import type { Leaf } from "../../../core/mirror/index.ts";
-import { ExportError, LocalDirectory } from "../directory/index.ts";
+import { lstatSync, lutimesSync, mkdirSync, readdirSync, rmSync, type Stats } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { foldName, type Leaf } from "../../../core/mirror/index.ts";
+import { type Abilities, ExportError, type LeftOut, LocalDirectory } from "../directory/index.ts";
 
 const pathBytesMax = process.platform === "linux" ? 4095 : 1023;
+/** The directories whose spellings are remembered. Paths come in order, and few are that deep. */
+const listedMax = 64;
 
-/** The directory of one tree in a web root. The tree replaces whatever is in its way. */
+/** How the file system of a tree is treated. */
+export interface TreeVolume {
+  /** Called with the existing directory of the tree. */
+  readonly abilitiesOf: (root: string) => Abilities;
+  readonly leftOut: LeftOut;
+  readonly beforeChange?: (() => void) | undefined;
+}
+
+/**
+ * The directory of one tree in a web root. The tree replaces whatever is in its way. Where the file system ignores case,
+ * another spelling of a name counts as absent, and as in the way.
+ */
 export class TreeDirectory extends LocalDirectory {
-  /** Creates the directory. The path of its parent must have no links. Throws UNSAFE_TARGET. */
-  constructor(root: string, beforeChange?: () => void) {
+  readonly abilities: Abilities;
+  readonly #leftOut: LeftOut;
+  /** Directory → folded name → its spelling. Bound: `listedMax` directories. */
+  readonly #spellings = new Map<string, Map<string, string>>();
+
+  /** Creates the directory. The path of its parent must have no links. Throws UNSAFE_TARGET, NAMES_COLLIDE. */
+  constructor(root: string, { abilitiesOf, leftOut, beforeChange }: TreeVolume) {
     super(root, { clears: "anything", beforeChange });
     if (lstatSync(root, { throwIfNoEntry: false }) === undefined) mkdirSync(root);
-    const stat = lstatSync(root);
-    if (!stat.isDirectory())
+    if (!lstatSync(root).isDirectory())
       throw new ExportError(
         "UNSAFE_TARGET",
         `${root} is not a directory (links are not followed); move it away, or choose other trees with --tree`,
       );
-    this.#refuseAlias(root, stat);
+    this.abilities = abilitiesOf(root);
+    this.#leftOut = leftOut;
+    if (this.#isAlias(root))
+      throw new ExportError(
+        "NAMES_COLLIDE",
+        `this file system does not distinguish ${JSON.stringify(root)} from a directory with another spelling; move that away, or choose other trees with --tree`,
+      );
   }
 
   /** Returns why a leaf cannot be written safely, or `undefined` if it can. */
@@ -24,25 +48,51 @@ export class TreeDirectory extends LocalDirectory {
     if (Buffer.byteLength(this.pathOf(path)) > pathBytesMax)
       return "its path is too long for this system";
     if (leaf.kind === "file") return undefined;
+    if (!this.abilities.has("links")) return "this file system has no symbolic links";
     if (Buffer.byteLength(leaf.target) > pathBytesMax)
       return "its target is too long for this system";
     return staysInside(path, leaf.target) ? undefined : "the link may lead out of the tree";
   }
 
-  protected override lstat(path: string): Stats | undefined {
-    const stat = super.lstat(path);
-    if (stat !== undefined) this.#refuseAlias(this.pathOf(path), stat);
-    return stat;
+  /** Sets the time of the file or link that is or becomes a path, POSIX seconds. */
+  setTime(path: string, timeS: number, file: string = this.pathOf(path)): void {
+    if (this.abilities.has("times")) lutimesSync(file, timeS, timeS);
+    else this.#leftOut.add("times", join(basename(this.root), path));
   }
 
-  #refuseAlias(file: string, stat: Stats): void {
-    if (process.platform === "linux" || stat.isSymbolicLink()) return;
-    const actual = realpathSync.native(file);
-    if (actual !== file)
-      throw new ExportError(
-        "NAMES_COLLIDE",
-        `this file system does not distinguish ${JSON.stringify(file)} from ${JSON.stringify(actual)}; export to one that does`,
-      );
+  /** Whether a file is executable, as far as the file system can tell. */
+  isExecutable({ mode }: Stats, wanted: boolean): boolean {
+    const isSet = (mode & 0o111) !== 0;
+    return isSet === wanted || this.abilities.has("modes") ? isSet : wanted;
+  }
+
+  /** Notes that a file should be executable, if it is not. */
+  expectExecutable(path: string, { mode }: Stats): void {
+    if ((mode & 0o111) === 0) this.#leftOut.add("modes", join(basename(this.root), path));
+  }
+
+  protected override lstat(path: string): Stats | undefined {
+    const stat = super.lstat(path);
+    return stat && this.#isAlias(this.pathOf(path)) ? undefined : stat;
+  }
+
+  protected override beforeNaming(path: string): void {
+    if (this.abilities.has("names")) return;
+    const file = this.pathOf(path);
+    if (super.lstat(path) && this.#isAlias(file)) rmSync(file, { recursive: true });
+    this.#spellings.get(dirname(file))?.set(foldName(basename(file)), basename(file));
+  }
+
+  /** Whether an existing file has another spelling. */
+  #isAlias(file: string): boolean {
+    if (this.abilities.has("names")) return false;
+    const [directory, name] = [dirname(file), basename(file)];
+    if (this.#spellings.get(directory)?.get(foldName(name)) === name) return false;
+    const names = readdirSync(directory);
+    if (this.#spellings.size >= listedMax) this.#spellings.clear();
+    this.#spellings.set(directory, new Map(names.map((one) => [foldName(one), one])));
+    // HFS+ stores every name decomposed.
+    return !names.includes(name) && !names.includes(name.normalize("NFD"));
   }
 }
 

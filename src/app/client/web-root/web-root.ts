@@ -1,10 +1,11 @@
-import { existsSync, lstatSync } from "node:fs";
+import { existsSync, lstatSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Digest } from "../../../core/base/index.ts";
-import { isPlainTreeName, type Notice } from "../../../core/mirror/index.ts";
+import { exportCollisions, isPlainTreeName, type Notice } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
-import { ExportError, removeIfEmpty } from "../directory/index.ts";
+import { refuseCollisions } from "../copy/index.ts";
+import { Abilities, ExportError, LeftOut, removeIfEmpty } from "../directory/index.ts";
 import {
   AbsentError,
   type MirrorClient,
@@ -47,6 +48,9 @@ interface WebRootOptions {
   readonly onExtraneous: (directory: string, count: number) => void;
   /** `path` starts with the tree. */
   readonly onOmitted: (omission: Omission) => void;
+  /** Called after a notice has removed files. */
+  readonly onTakenDown: () => void;
+  readonly untilHookEnds: Placement["untilHookEnds"];
 }
 
 /** What an update did. */
@@ -66,6 +70,9 @@ const retryMs = 60_000;
 
 /** The trees of a web root. */
 export class WebRoot {
+  readonly leftOut: LeftOut = new LeftOut();
+  /** By the directory that is probed. Bound: the exported trees. */
+  readonly #abilities = new Map<string, Abilities>();
   readonly #ledger: Ledger;
   readonly #ownDirectory: string;
   readonly #options: WebRootOptions;
@@ -76,6 +83,9 @@ export class WebRoot {
   /** Bound: the notices of the certified state. */
   readonly #notices = new Map<Digest, Notice[]>();
   #noticesRoot: Digest | undefined;
+  /** The number of calls of {@link loadNotices}, and that of the one whose notices count. */
+  #loads = 0;
+  #loaded = 0;
   /** Tree → the npm packages that have changed since this process wrote their packuments. Bound: the exported files. */
   readonly #stalePackages = new Map<string, ReadonlySet<string>>();
 
@@ -165,17 +175,21 @@ export class WebRoot {
     return false;
   }
 
-  /** Follows the notices of the newest state. Call it first, so that they need no download and no free space. */
-  async applyTakedowns(
-    newest: VerifiedHead,
-    names: readonly string[],
-    totals: UpdateTotals,
-  ): Promise<void> {
-    await this.#loadNotices(newest);
+  /**
+   * Follows the notices that were loaded. It needs no download and no free space, and may run at any moment of an update.
+   * A tree that fails does not keep it from the others.
+   */
+  applyTakedowns(names: readonly string[], totals: UpdateTotals): void {
     const owned = new Set(this.trees);
-    for (const tree of names.filter((name) => owned.has(name)).map((name) => this.#open(name)))
-      if (tree.ledger.state.notices !== this.#noticesRoot)
-        totals.deleted += this.#applyNotices(tree);
+    const errors: unknown[] = [];
+    for (const name of names.filter((one) => owned.has(one)))
+      try {
+        if (this.#ledger.tree(name).state.notices !== this.#noticesRoot)
+          totals.deleted += this.#applyNotices(this.#open(name));
+      } catch (error) {
+        errors.push(error);
+      }
+    if (errors.length > 0) throw errors[0];
   }
 
   /** Finds the paths that need work. Adds to `totals`. */
@@ -197,6 +211,7 @@ export class WebRoot {
   async add(name: string, totals: UpdateTotals): Promise<void> {
     const tree = this.#open(name);
     this.#retryOmitted(tree);
+    refuseCollidingPaths(tree);
     this.#notePackages(tree);
     await addFiles(this.#placement(tree, totals));
   }
@@ -213,11 +228,7 @@ export class WebRoot {
     const { staging } = placement;
     // The hook runs for each new state and lease anyway.
     if (tracer !== undefined)
-      writeTraces(
-        { staging, tree: { ...tree, directory: new TreeDirectory(tree.directory.root) } },
-        tracer,
-        head,
-      );
+      writeTraces({ staging, tree: { ...tree, directory: this.#directoryOf(name) } }, tracer, head);
     staging.clear();
     const { isComplete, height } = tree.ledger.state;
     if (!isComplete || height !== head.height)
@@ -251,19 +262,33 @@ export class WebRoot {
     return true;
   }
 
+  #directoryOf(name: string, beforeChange?: () => void): TreeDirectory {
+    // A probe would change the time of the tree's directory, so it goes there only on a mount of its own.
+    const abilitiesOf = (root: string): Abilities => {
+      const probed =
+        statSync(root).dev === statSync(this.#ownDirectory).dev ? this.#ownDirectory : root;
+      return this.#abilities.getOrInsertComputed(probed, () => new Abilities(probed));
+    };
+    const volume = { abilitiesOf, leftOut: this.leftOut, beforeChange };
+    return new TreeDirectory(join(this.#options.directory, name), volume);
+  }
+
   #open(name: string): ExportedTree {
-    const { directory, records } = this.#options;
     return {
       name,
-      directory: new TreeDirectory(join(directory, name), records.beforeChange),
+      directory: this.#directoryOf(name, this.#options.records.beforeChange),
       ledger: this.#ledger.tree(name),
     };
   }
 
-  async #loadNotices(head: VerifiedHead): Promise<void> {
+  /** Learns the notices of a state, unless a later call has finished first. */
+  async loadNotices(head: VerifiedHead): Promise<void> {
+    const load = ++this.#loads;
     const board = await viewOfState(this.#options.client, head).notices();
     if (board.root === this.#noticesRoot) return;
     const all = await board.all();
+    if (load < this.#loaded) return;
+    this.#loaded = load;
     this.#notices.clear();
     for (const notice of all)
       this.#notices.set(notice.content, [...(this.#notices.get(notice.content) ?? []), notice]);
@@ -272,6 +297,7 @@ export class WebRoot {
 
   #applyNotices(tree: ExportedTree): number {
     const removed = removeTakenDown(tree, [...this.#notices.values()].flat());
+    if (removed > 0) this.#options.onTakenDown();
     tree.ledger.update({ notices: this.#noticesRoot });
     this.#retryAtMs.set(tree.name, 0);
     return removed;
@@ -373,12 +399,34 @@ export class WebRoot {
   }
 
   #placement(tree: ExportedTree, totals: UpdateTotals): Placement {
-    const { client, stateDirectory, signal } = this.#options;
+    const { client, stateDirectory, signal, untilHookEnds } = this.#options;
     const onOmitted = (omission: Omission): void => {
       if (omission.cause === "unavailable") this.#retryAtMs.set(tree.name, Date.now() + retryMs);
       this.#options.onOmitted({ ...omission, path: `${tree.name}/${omission.path}` });
     };
     const staging = new StagingArea(tree, [stateDirectory, this.#ownDirectory]);
-    return { tree, client, staging, signal, notices: this.#notices, onOmitted, totals };
+    return {
+      tree,
+      client,
+      staging,
+      signal,
+      notices: this.#notices,
+      onOmitted,
+      untilHookEnds,
+      totals,
+    };
   }
+}
+
+/** Throws NAMES_COLLIDE if an update would write paths that the file system does not distinguish. */
+function refuseCollidingPaths({ name, ledger, directory }: ExportedTree): void {
+  if (directory.abilities.has("names") || ledger.withStatus("pending").next().done) return;
+  const wanted = ledger
+    .all()
+    .flatMap((batch) => batch.flatMap(({ path, wanted }) => (wanted ? `${name}/${path}` : [])));
+  const [first, ...others] = exportCollisions(wanted);
+  refuseCollisions(
+    first && { first, count: 1 + others.length },
+    "export to a file system that distinguishes them, or choose other trees with --tree",
+  );
 }

@@ -85,7 +85,7 @@ export function parseTreePath(path: string): Result<readonly string[]> {
 }
 
 /** Folds case, normalises Unicode and drops invisible characters, as file systems do when they compare names. */
-function fold(path: string): string {
+export function foldName(path: string): string {
   const visible = path.normalize("NFKD").replace(/\p{Default_Ignorable_Code_Point}/gu, "");
   return visible.toUpperCase().toLowerCase().toUpperCase().normalize("NFKD");
 }
@@ -99,7 +99,7 @@ export function exportCollisions(paths: Iterable<string>): readonly (readonly st
   for (const path of paths) {
     for (let end = path.length; end > 0; end = path.lastIndexOf("/", end - 1)) {
       const prefix = path.slice(0, end);
-      const folded = fold(prefix);
+      const folded = foldName(prefix);
       const group = groups.get(folded);
       if (group === undefined) groups.set(folded, new Set([prefix]));
       else if (group.has(prefix)) break;

@@ -1,0 +1,71 @@
+import type { VerifiedHead } from "../../../core/proof/index.ts";
+import type { Records } from "./records.ts";
+import { runHook } from "./run-hook.ts";
+
+/** What a hook is told about. */
+export type WrittenState = Pick<VerifiedHead, "height" | "logSize" | "leaseS">;
+
+interface HookDeps {
+  readonly hook?: string | undefined;
+  readonly directory: string;
+  readonly records: Records;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Decides when the operator's hook runs. Only one run goes on at a time. Each method throws HOOK_FAILED. */
+export class HookSchedule {
+  readonly #deps: HookDeps;
+  #running: Promise<void> | undefined;
+  /** The number of removals by notices so far, and of those that a successful run has seen. */
+  #takedowns = 0;
+  #announcedTakedowns = 0;
+
+  constructor(deps: HookDeps) {
+    this.#deps = deps;
+  }
+
+  get hasTakedown(): boolean {
+    return this.#takedowns > this.#announcedTakedowns;
+  }
+
+  noteTakedown(): void {
+    this.#takedowns++;
+  }
+
+  async untilIdle(): Promise<void> {
+    while (this.#running !== undefined) await this.#running.catch(() => undefined);
+  }
+
+  /** Runs the hook, unless it has succeeded for the directory as it is now. */
+  async announce({ height, logSize, leaseS }: WrittenState): Promise<void> {
+    await this.untilIdle();
+    const { records } = this.#deps;
+    const state = `${logSize} ${leaseS}`;
+    if (this.#deps.hook === undefined || (records.announced === state && !this.hasTakedown)) return;
+    const isLease = !this.hasTakedown && records.announced?.startsWith(`${logSize} `);
+    await this.#run(height, isLease ? "lease" : "update");
+    if (!this.hasTakedown) records.announce(state);
+  }
+
+  /** Runs the hook in the middle of an update, if a notice has removed files since it last ran. */
+  async announceTakedown(height: number): Promise<void> {
+    if (this.hasTakedown && this.#running === undefined) await this.#run(height, "update");
+  }
+
+  async #run(height: number, reason: "update" | "lease"): Promise<void> {
+    const { hook, directory, signal } = this.#deps;
+    const seen = this.#takedowns;
+    const variables = {
+      SMALTI_EXPORT_DIR: directory,
+      SMALTI_EXPORT_HEIGHT: `${height}`,
+      SMALTI_EXPORT_REASON: reason,
+    };
+    this.#running = hook === undefined ? undefined : runHook(hook, variables, signal);
+    try {
+      await this.#running;
+      this.#announcedTakedowns = seen;
+    } finally {
+      this.#running = undefined;
+    }
+  }
+}

@@ -1,0 +1,65 @@
+// Tier: ci
+import assert from "node:assert/strict";
+import { existsSync, renameSync, symlinkSync } from "node:fs";
+import { describe, test } from "node:test";
+import { exportWebRoot } from "../../../src/index.ts";
+import { readTexts, useSoleWriter } from "../../support/hosts/sole-writer.ts";
+import { passOn, serveFor } from "../../support/http/local-server.ts";
+import { until } from "../../support/until.ts";
+
+describe("a takedown reaches the web root and the hook", () => {
+  const { at, net, open, publish } = useSoleWriter();
+
+  /** Exports the trees `NAME-a` and `NAME-b`. The hook copies the second one. */
+  async function exported(name: string, server?: string) {
+    await publish(`${name}-a`, { file: "a" });
+    await publish(`${name}-b`, { leak: name, file: "b" });
+    const copy = at(`${name}-copy`);
+    const options = {
+      ...open(server),
+      trees: [`${name}-a`, `${name}-b`],
+      directory: at(name),
+      stateDirectory: at("state"),
+      hook: `cp -r ${at(name, `${name}-b`)} ${copy}.new && rm -rf ${copy} && mv ${copy}.new ${copy}`,
+    };
+    await exportWebRoot(options);
+    assert.ok(existsSync(`${copy}/leak`));
+    const takeDown = () => net().must("takedown", `${name}-b/leak`, "--reason", "test");
+    return { options, copy, takeDown };
+  }
+
+  for (const follow of [false, true]) {
+    test(`while the download of another tree hangs, with follow ${follow}`, async (t) => {
+      const [name, stop] = [`slow${follow}`, new AbortController()];
+      let held: (() => void)[] | undefined;
+      const server = await serveFor(t, (request, response) => {
+        const pass = () => passOn(request, response, net().host("w0").http);
+        if (held && request.url?.includes("/blobs")) held.push(pass);
+        else pass();
+      });
+      const { options, copy, takeDown } = await exported(name, server);
+      await publish(`${name}-a`, { file: "new".repeat(200_000) });
+      held = [];
+      const running = exportWebRoot({ ...options, follow, signal: stop.signal }).catch(String);
+      await until(() => held?.length !== 0, 30_000, "the download begins");
+      await takeDown();
+      const isCopied = () => existsSync(`${copy}/file`) && !existsSync(`${copy}/leak`);
+      await until(isCopied, 12_000, "the hook has run");
+      assert.deepEqual(readTexts(at(name, `${name}-a`)), { file: "a" });
+      for (const pass of held.splice(0)) pass();
+      held = undefined;
+      if (follow) stop.abort();
+      assert.equal(typeof (await running), follow ? "string" : "object");
+    });
+
+    test(`although another tree's directory is a link, with follow ${follow}`, async () => {
+      const name = `link${follow}`;
+      const { options, copy, takeDown } = await exported(name);
+      renameSync(at(name, `${name}-a`), at(`${name}-elsewhere`));
+      symlinkSync(at(`${name}-elsewhere`), at(name, `${name}-a`));
+      await takeDown();
+      await assert.rejects(exportWebRoot({ ...options, follow }), { code: "UNSAFE_TARGET" });
+      assert.deepEqual(readTexts(copy), { file: "b" });
+    });
+  }
+});
