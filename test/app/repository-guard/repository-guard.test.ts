@@ -1,7 +1,11 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isOutdatedClient, RepositoryGuard } from "../../../src/app/host/repository-guard/index.ts";
+import {
+  isOutdatedClient,
+  RepositoryGuard,
+  RepositorySearch,
+} from "../../../src/app/host/repository-guard/index.ts";
 import { uploadEndpoint } from "../../../src/app/shared/api/index.ts";
 import {
   formatNames,
@@ -26,6 +30,7 @@ async function guardOver(paths: readonly string[], files: Partial<Deps["files"]>
     archive: { directories: store },
     role: { state: { trees: await rootOf(paths.map((path) => [path, ""])), height: Height(5) } },
     files: { ready: async () => true, find: () => [], ...files },
+    search: new RepositorySearch(),
   });
 }
 
@@ -61,13 +66,12 @@ test("a list is refused exactly if a guarded repository is the innermost that ma
     const tree = pick(["t", stagingTreeName("t", "0000000")]);
     const refusal = await guard.updateRefusal({}, listOf(paths, { tree }));
     const isManaged = paths.some((path) => {
-      const owners = [...repositories]
+      const [[at, owner] = ["", undefined]] = [...repositories]
         .filter(
-          ([at, { format }]) =>
-            path.startsWith(at) && isManagedPath(path.slice(at.length), [format]),
+          ([one]) => path.startsWith(one) && isManagedPath(path.slice(one.length), formatNames),
         )
         .sort(([a], [b]) => b.length - a.length);
-      return owners[0]?.[1].isGuarded;
+      return owner?.isGuarded && isManagedPath(path.slice(at.length), [owner.format]);
     });
     assert.equal(refusal !== undefined, isManaged, JSON.stringify([[...repositories], paths]));
     refusals += Number(isManaged);
@@ -97,4 +101,12 @@ test("a notice is refused if a repository in its scope could have an unknown cop
     const record = { lifts: 0, trees: [tree], path: "", content: "" } as unknown as TakedownRecord;
     assert.equal(codeOf(await guard.noticeRefusal(record)), code);
   }
+});
+
+test("many requests search a tree once", async (t) => {
+  const { store, rootOf } = treesInMemory();
+  const root = (await rootOf([["a/b/c", ""]])) ?? assert.fail();
+  const [search, count] = [new RepositorySearch(), t.mock.method(store, "count")];
+  await Promise.all(Array.from({ length: 50 }, () => search.find(store, root)));
+  assert.equal(count.mock.callCount(), 3);
 });

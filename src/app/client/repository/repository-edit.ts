@@ -196,8 +196,12 @@ export class RepositoryEdit implements RepositoryDraft {
     if (format === undefined) throw foreignIndexError(path);
     // The first part of a large import must already tell its witnesses that this is a repository.
     await this.markFormat(format);
-    if (((await this.files.file(path))?.digest ?? leaf.digest) !== leaf.digest)
+    if (((await this.files.file(path))?.digest ?? leaf.digest) !== leaf.digest) {
       this.#overwritten.add(path);
+      this.warn(
+        `warning: ${JSON.stringify(path)} gets back the bytes that it had before the repository was deleted`,
+      );
+    }
     await this.put(path, { leaf: { ...leaf, executable: false }, file });
     if (metadata instanceof Uint8Array)
       await this.write(`${path}.metadata`, inflateRawSync(metadata));
@@ -223,7 +227,8 @@ export class RepositoryEdit implements RepositoryDraft {
     if (this.#changes.has(this.files.inTree(marker)) || (await this.files.entry(marker))) return;
     if (!(await this.files.entry(markerDirectory))) this.#isGuarded ??= true;
     await this.write(marker, new Uint8Array(0));
-    if (name !== "apt") return;
+    // Jobs of 0.4.0 could not edit a suite with these fields.
+    if (name !== "apt" || !(this.#isGuarded || (await this.files.entry(guardPath)))) return;
     const { origin = this.#remote.trust.network.genesis.name, label = this.files.address } = {
       ...(await readSettings(this.files)),
       ...this.#newSettings,

@@ -212,11 +212,14 @@ export const takedownFeature: Feature<{
   readonly intake: NoticeIntake;
   readonly enforcer: TakedownEnforcer;
 }> = {
-  open({ host: { config, verifier, uploads }, storage, role, writer }, use) {
+  open(
+    { host: { config, verifier, uploads, repositorySearch: search }, storage, role, writer },
+    use,
+  ) {
     const { signer } = use(signingFeature);
     const deps = { ...storage, config, verifier, role };
     return {
-      intake: new NoticeIntake({ ...deps, repositories: new RepositoryGuard(deps) }),
+      intake: new NoticeIntake({ ...deps, repositories: new RepositoryGuard({ ...deps, search }) }),
       enforcer: new TakedownEnforcer({
         ...deps,
         closeUploads: (digests) => {

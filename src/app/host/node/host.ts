@@ -8,7 +8,7 @@ import { ConfigError, splitsIn } from "../../shared/genesis/index.ts";
 import { RoughtimeUdpServer } from "../committee/index.ts";
 import { type Config, homeOf, isWildcardAddress, splitEndpoint } from "../config/index.ts";
 import { UploadService } from "../publishing/index.ts";
-import { RepositoryGuard } from "../repository-guard/index.ts";
+import { RepositoryGuard, RepositorySearch } from "../repository-guard/index.ts";
 import { UploadLeases } from "../retention/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { readHops } from "../store/index.ts";
@@ -66,6 +66,7 @@ class Host {
   readonly #services = new Supervisor();
   /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
   readonly #uploads: UploadService;
+  readonly #repositorySearch = new RepositorySearch();
   readonly #catchUp: CatchUp;
   readonly failed: Promise<Error>;
   #reportFailure: (error: Error) => void = () => undefined;
@@ -99,7 +100,7 @@ class Host {
         intake,
         lists,
         takedowns: storage.takedowns,
-        repositories: new RepositoryGuard({ ...storage, role }),
+        repositories: new RepositoryGuard({ ...storage, role, search: this.#repositorySearch }),
         budget: () => role.state,
         currentFiles: () => storage.content.fileLookup(role.state.trees),
         renewLease: (update) =>
@@ -210,6 +211,7 @@ class Host {
     const host: EpochHost = {
       ...this.#context,
       uploads: this.#uploads,
+      repositorySearch: this.#repositorySearch,
       catchUp: this.#catchUp,
       fatal: (error) => this.#fatal(error),
       advanceEpoch: () => this.#advance(),

@@ -5,3 +5,4 @@
  */
 
 export { isOutdatedClient, RepositoryGuard } from "./repository-guard.ts";
+export { RepositorySearch } from "./repository-search.ts";

@@ -16,22 +16,15 @@ import { runInSlices } from "../../shared/async/index.ts";
 import {
   type FormatName,
   formatNames,
-  guardPath,
   isManagedPath,
   markerDirectory,
   mayBeManaged,
 } from "../../shared/repository-layout/index.ts";
 import { type FileIndex, locationsMax } from "../file-index/index.ts";
+import { isGuarded, lookupWork, type RepositorySearch } from "./repository-search.ts";
 
-/** The entries among which guarded repositories are looked for if a request does not tell its paths. */
-const searchedEntriesMax = 100_000;
 /** Milliseconds that a notice waits for the index of files. A client tries another writer after five seconds. */
 const indexWaitMs = 3000;
-/** The work of looking up a directory and its markers, in the unit of {@link Steps}. */
-const lookupWork = 16;
-
-const guardNames = guardPath.split("/");
-
 /** Whether a request, by its parsed query, comes from a client that does not check its changes to repositories. */
 export function isOutdatedClient(query: unknown): boolean {
   return !(Number(Object(query).checks) >= repositoryChecks);
@@ -41,6 +34,7 @@ interface GuardDeps {
   readonly archive: { readonly directories: DirectoryStore };
   readonly role: { readonly state: Pick<MirrorState, "trees" | "height"> };
   readonly files: Pick<FileIndex, "ready" | "find">;
+  readonly search: RepositorySearch;
 }
 
 /** A directory on the way to a path. */
@@ -56,8 +50,10 @@ export class RepositoryGuard {
   readonly #directories: DirectoryStore;
   readonly #role: GuardDeps["role"];
   readonly #files: GuardDeps["files"];
+  readonly #search: RepositorySearch;
 
-  constructor({ archive, role, files }: GuardDeps) {
+  constructor({ archive, role, files, search }: GuardDeps) {
+    this.#search = search;
     this.#directories = archive.directories;
     this.#role = role;
     this.#files = files;
@@ -80,8 +76,11 @@ export class RepositoryGuard {
         "this writer has not reached the state that the update changes; retry in a few seconds",
       );
     const paths = Iterator.from(list.changes).map(({ path }) => `${tree}/${path}`);
-    const search = isSealed ? this.#findAny((name) => name === tree) : this.#findManaging(paths);
-    return refusalFor(await runInSlices(search));
+    return refusalFor(
+      await (isSealed
+        ? this.#findAny((name) => name === tree)
+        : runInSlices(this.#findManaging(paths))),
+    );
   }
 
   /** A notice covers every copy of its content in its scope. If not all copies are known, any guarded repository there may have one. */
@@ -90,9 +89,7 @@ export class RepositoryGuard {
     const isIndexed = await this.#files.ready(indexWaitMs);
     const [scope, found] = [new MirroredSet(record.trees), this.#files.find(record.content)];
     if (!isIndexed || found.length >= locationsMax) {
-      const repository = await runInSlices(
-        this.#findAny((tree) => scope.coverage(tree, "") !== "none"),
-      );
+      const repository = await this.#findAny((tree) => scope.coverage(tree, "") !== "none");
       if (repository !== undefined) return refusalFor(repository);
     }
     const copies = found.filter(({ path, until }) => {
@@ -103,10 +100,6 @@ export class RepositoryGuard {
     const isCurrent = named?.kind === "file" && named.digest === record.content;
     const paths = [...(isCurrent ? [record.path] : []), ...copies.map(({ path }) => path)];
     return refusalFor(await runInSlices(this.#findManaging(paths)));
-  }
-
-  #isGuarded(root: Digest): boolean {
-    return lookup(this.#directories, root, guardNames) !== undefined;
   }
 
   #formatsOf(root: Digest): readonly FormatName[] | undefined {
@@ -121,12 +114,14 @@ export class RepositoryGuard {
     for (const path of paths) {
       const names = path.split("/");
       yield* this.#descend(ancestors, names.slice(0, -1));
+      const below = (depth: number): string => names.slice(depth + 1).join("/");
       const depth = ancestors.findLastIndex(
-        ({ formats }, at) => formats && isManagedPath(names.slice(at + 1).join("/"), formats),
+        ({ formats }, at) => formats && isManagedPath(below(at), formatNames),
       );
       yield lookupWork + ancestors.length;
-      const owner = ancestors[depth];
-      if (owner && this.#isGuarded(owner.root)) return names.slice(0, depth + 1).join("/");
+      const { root, formats = [] } = ancestors[depth] ?? {};
+      if (root && isManagedPath(below(depth), formats) && isGuarded(this.#directories, root))
+        return names.slice(0, depth + 1).join("/");
     }
     return undefined;
   }
@@ -144,25 +139,14 @@ export class RepositoryGuard {
     }
   }
 
-  /** Returns the guarded repository that is nearest to the top of one of some trees. */
-  *#findAny(selects: (tree: string) => boolean): Steps<string | undefined> {
-    const directories = this.#directories;
-    // Bound: the trees, and `searchedEntriesMax`.
-    const queue: { readonly path: string; readonly root: Digest }[] = [];
-    yield* directories.visiting(this.#role.state.trees, ({ name, entry }) => {
-      if (entry.kind === "directory" && isPlainTreeName(name) && selects(name))
-        queue.push({ path: name, root: entry.root });
-    });
-    let budget = searchedEntriesMax;
-    for (const { path, root } of queue) {
-      yield lookupWork;
-      if (this.#isGuarded(root)) return path;
-      const count = directories.count(root);
-      if (count > budget) continue;
-      budget -= count;
-      yield* directories.visiting(root, ({ name, entry }) => {
-        if (entry.kind === "directory") queue.push({ path: `${path}/${name}`, root: entry.root });
-      });
+  /** Returns a guarded repository in one of some trees. */
+  async #findAny(selects: (tree: string) => boolean): Promise<string | undefined> {
+    for (const { name, entry } of await runInSlices(
+      this.#directories.listing(this.#role.state.trees),
+    )) {
+      if (entry.kind !== "directory" || !isPlainTreeName(name) || !selects(name)) continue;
+      const path = await this.#search.find(this.#directories, entry.root);
+      if (path !== undefined) return name + path;
     }
     return undefined;
   }

@@ -77,7 +77,10 @@ export const isManagedPath = (path: string, formats: readonly FormatName[]): boo
   isBookkeeping(path) || formats.some((name) => pathsByFormat[name].test(path));
 
 /** Whether any repository could manage a path of a tree. */
-export const mayBeManaged = (treePath: string): boolean => managedPart.test(treePath);
+export const mayBeManaged = (treePath: string): boolean =>
+  /(^|\/)((dists|pool|repodata|simple|files|\.removed|\.smalti-packages|-)\/|index\.json$)|\.rpm$/.test(
+    treePath,
+  );
 
 /** Yields the directories whose repository would manage a path of a tree, and the path in each; the innermost first. */
 export function* possibleRepositories(

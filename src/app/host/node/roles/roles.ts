@@ -26,6 +26,7 @@ import {
 import { type Config, splitEndpoint, version } from "../../config/index.ts";
 import { writerOrigins } from "../../gateway/index.ts";
 import { type UploadService, Witness } from "../../publishing/index.ts";
+import type { RepositorySearch } from "../../repository-guard/index.ts";
 import { unorderedUpdates } from "../../retention/index.ts";
 import { canListen } from "../../setup/index.ts";
 import type { CatchUp } from "../../sync/index.ts";
@@ -39,6 +40,7 @@ import { Writer } from "./writer.ts";
 export interface EpochHost extends HostContext {
   /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
   readonly uploads: UploadService;
+  readonly repositorySearch: RepositorySearch;
   readonly catchUp: CatchUp;
   /** Terminates the host. */
   readonly fatal: (error: unknown) => void;
