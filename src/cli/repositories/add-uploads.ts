@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseAddress, refuseUngrantedKey } from "../../app/client/changes/index.ts";
 import type { PackageOptions } from "../../app/client/repository/index.ts";
 import { additionUpdate, openRepository } from "../../app/client/update/index.ts";
@@ -7,7 +8,8 @@ import { printStderr } from "../lib/output.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { runUpdate, type UpdateFlags } from "../trees/run-update.ts";
 
-const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+/** Milliseconds for which an interrupted command may clean up. */
+const cleanupMsMax = 5000;
 
 /** `smalti add --run`. */
 export async function addUploads(
@@ -27,11 +29,10 @@ export async function addUploads(
     };
     await refuseUngrantedKey({ ...publisher, tree: parseAddress(target).tree }, {});
   }
-  await withTemporaryDirectory("the uploads", async (directory) => {
-    const interrupted = new AbortController();
-    const interrupt = (): void => interrupted.abort();
-    for (const name of signals) process.prependOnceListener(name, interrupt);
-    const uploads = await collectUploads(command, repository, {
+  const interrupted = new AbortController();
+  let collecting: ReturnType<typeof collectUploads> | undefined;
+  const collectAndAdd = async (directory: string): Promise<void> => {
+    collecting = collectUploads(command, repository, {
       directory,
       signal: interrupted.signal,
       allowHosts: flags.allowHost,
@@ -40,10 +41,11 @@ export async function addUploads(
       sendsStdoutToStderr: flags.output === "json",
       warn: printStderr,
     });
-    for (const name of signals) process.off(name, interrupt);
-    await runUpdate(additionUpdate(uploads, target, flags), {
-      ...flags,
-      ...(loadedKey && { loadedKey }),
-    });
+    const update = additionUpdate(await collecting, target, flags);
+    await runUpdate(update, { ...flags, ...(loadedKey && { loadedKey }) });
+  };
+  await withTemporaryDirectory("the uploads", collectAndAdd, () => {
+    interrupted.abort();
+    return Promise.race([Promise.allSettled([collecting]), sleep(cleanupMsMax)]);
   });
 }

@@ -25,7 +25,7 @@ async function configuredScopes(): Promise<readonly string[]> {
 async function userSettings(): Promise<readonly string[]> {
   const [, file] =
     Object.entries(process.env).find(([name]) => /^npm_config_userconfig$/i.test(name)) ?? [];
-  const lines = (await textOf(file ?? join(homedir(), ".npmrc"))).split(/\r?\n/);
+  const lines = (await textOf((file ?? "~/.npmrc").replace(/^~(?=\/)/, homedir))).split(/\r?\n/);
   return lines.filter(
     (line) => /^\s*[a-z][\w-]*\s*=/i.test(line) && !/^[^=]*(registry|proxy)/i.test(line),
   );
@@ -54,6 +54,7 @@ Object.assign(process.env, ${JSON.stringify(scopes)});
 const fs = require("node:fs");
 const [, main = ""] = process.argv;
 if ([main, fs.existsSync(main) && fs.realpathSync(main)].some((one) => /\\/(npm(-cli)?|yarn(pkg|-[\\w.-]+)?)(\\.c?js)?$/.test(one))) {
+  process.env.npm_config_proxy = process.env.npm_config_https_proxy = "${proxy}";
   const { Socket } = require("node:net");
   const { connect } = Socket.prototype;
   Socket.prototype.connect = function (...args) {
@@ -98,8 +99,6 @@ const proxyVariables = ({ general, npm: url }: Proxies): NodeJS.ProcessEnv => ({
   HTTPS_PROXY: general,
   no_proxy: noException,
   NO_PROXY: noException,
-  npm_config_proxy: url,
-  npm_config_https_proxy: url,
   npm_config_noproxy: noException,
   pnpm_config_http_proxy: url,
   pnpm_config_https_proxy: url,

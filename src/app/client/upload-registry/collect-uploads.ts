@@ -1,17 +1,15 @@
-import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
-import { isatty } from "node:tty";
-import { CodedError, hasCode, messageOf, shellQuote } from "../../../core/base/index.ts";
+import { CodedError, messageOf, shellQuote } from "../../../core/base/index.ts";
 import type { Additions, RepositoryFiles } from "../repository/index.ts";
 import { allowedHosts } from "./allowed-hosts.ts";
 import { clientEnvironment } from "./client-environment.ts";
 import { startProxy } from "./proxy-server.ts";
 import { startRegistry } from "./registry-server.ts";
+import { runShell, type ShellOptions } from "./run-shell.ts";
 import { Uploads } from "./uploads.ts";
 
 /** How a command is run. */
-interface UploadOptions {
+interface UploadOptions extends ShellOptions {
   /** An empty directory that only this user can read. It keeps the uploads. */
   readonly directory: string;
   readonly skipExisting?: boolean | undefined;
@@ -19,11 +17,6 @@ interface UploadOptions {
   readonly allowHosts?: readonly string[] | undefined;
   /** The environment variable that holds the job's key. The command does not get it. */
   readonly secretVariable?: string | undefined;
-  /** Whether the command's standard output goes to standard error. */
-  readonly sendsStdoutToStderr?: boolean | undefined;
-  /** Ends the command, and what it has started. */
-  readonly signal?: AbortSignal | undefined;
-  readonly warn: (message: string) => void;
 }
 
 /** Runs a shell command, whose registry shows `repository`. Throws COMMAND_FAILED, USAGE. */
@@ -117,70 +110,3 @@ const blockedError = (address: string, advice: string): CodedError =>
 /** The port of a test's own server differs in the next run. */
 const allowAdvice = (address: string): string =>
   `if a build or release step needs that host, add --allow-host ${shellQuote(address.replace(/:\d+$/, ""))}`;
-
-/** Milliseconds to wait for the processes that a command leaves in the background. */
-const backgroundMsMax = 60_000;
-/** Scripts redirect the descriptors below 10 for their own purposes. */
-const inheritedDescriptor = 19;
-
-async function runShell(
-  command: string,
-  env: NodeJS.ProcessEnv,
-  { sendsStdoutToStderr, signal, warn }: UploadOptions,
-): Promise<void> {
-  const stdout = sendsStdoutToStderr === true ? process.stderr.fd : "inherit";
-  signal?.throwIfAborted();
-  // A new session could not prompt for a password. A terminal itself signals all its processes.
-  const detached = !isatty(0);
-  const child = spawn(command, {
-    shell: true,
-    detached,
-    env,
-    // The last pipe stays open until the jobs that the shell leaves in the background have ended.
-    stdio: [
-      "inherit",
-      stdout,
-      "inherit",
-      ...Array<"ignore">(inheritedDescriptor - 3).fill("ignore"),
-      "pipe",
-    ],
-  });
-  const endGroup = (): void => {
-    child.stdio.at(inheritedDescriptor)?.destroy();
-    try {
-      if (child.pid !== undefined && (detached || child.exitCode === null))
-        process.kill(detached ? -child.pid : child.pid, "SIGTERM");
-    } catch (error) {
-      if (!hasCode(error, "ESRCH")) throw error;
-    }
-  };
-  const timers: NodeJS.Timeout[] = [];
-  let hasGivenUp = false;
-  const giveUp = (): void => {
-    hasGivenUp = true;
-    endGroup();
-  };
-  child.once("exit", (code) => {
-    if (code !== 0) return endGroup();
-    timers.push(
-      setTimeout(warn, 1000, "waiting for what the command left in the background"),
-      setTimeout(giveUp, backgroundMsMax),
-    );
-  });
-  signal?.addEventListener("abort", endGroup);
-  const [code, killedBy] = await once(child, "close").finally(() => {
-    for (const timer of timers) clearTimeout(timer);
-    signal?.removeEventListener("abort", endGroup);
-  });
-  signal?.throwIfAborted();
-  if (hasGivenUp)
-    throw new CodedError(
-      "COMMAND_FAILED",
-      "a process that the command left in the background still ran after a minute, and might have uploaded more; nothing was added. End the command with wait, or stop its daemons, as git credential-cache exit does",
-    );
-  if (code !== 0)
-    throw new CodedError(
-      "COMMAND_FAILED",
-      `the command ended with ${killedBy ?? `exit code ${code}`}; nothing was added`,
-    );
-}

@@ -123,6 +123,10 @@ async function forward(
     createConnection: () => dial(hop.url),
   });
   response.on("close", () => outgoing.destroy());
+  outgoing.on("upgrade", (_, socket) => {
+    socket.destroy();
+    outgoing.emit("error", new CodedError("USAGE", "the server has switched to another protocol"));
+  });
   // An error after the response has begun also ends its body.
   incoming.pipe(outgoing.on("error", () => undefined));
   const [reply] = (await once(outgoing, "response")) as [IncomingMessage];
