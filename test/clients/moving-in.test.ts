@@ -1,7 +1,7 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { mkdir, readdir, readFile } from "node:fs/promises";
+import { appendFile, mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
 import { aptBelow } from "../support/clients/apt.ts";
@@ -284,6 +284,39 @@ describe(page.path, { concurrency: false }, () => {
         assert.equal((await fetch(`${url}/dists/stable/key.asc`)).status, 200);
       }
     });
+  });
+
+  test("no index that lacks a valid signature is signed unnoticed, whatever the options", async () => {
+    await put(at("any/a.rpm"), await rpmOf(at("build"), "a"));
+    await must("createrepo_c", ["--simple-md-filenames", at("any")]);
+    const repomd = at("any/repodata/repomd.xml");
+    const states = {
+      signed: () => gpg.run("--yes", "--armor", "--detach-sign", repomd),
+      changed: () => appendFile(repomd, "\n"),
+      unsigned: () => rm(`${repomd}.asc`),
+    };
+    const adopt = (tree: string, option: string) =>
+      shell(`SMALTI_GPG_KEY=${keyName} smalti repo adopt ${at("any")} ${tree} ${option}`);
+    await states.signed();
+    await outputOf(adopt("keyed", ""));
+    await run("smalti key create any", "smalti key sign any writers/repodata/repomd.xml");
+    const cases = ["new", "keyed", "writers"].flatMap((tree) =>
+      ["", `--gpg-key ${keyName}`, "--no-gpg-key"].map((option) => [tree, option] as const),
+    );
+    for (const [state, enter] of Object.entries(states)) {
+      await enter();
+      for (const [tree, option] of cases) {
+        const { code, stderr } = await adopt(tree, `${option} --dry-run`);
+        const story = `${state} archive into ${tree} ${option}: ${stderr}`;
+        const willBeSigned = tree !== "new" || option.startsWith("--gpg-key");
+        if (state === "changed") assert.match(stderr, /no valid signature/, story);
+        else if (state === "signed") assert.doesNotMatch(stderr, /no (valid )?signature/, story);
+        else if (tree === "keyed") assert.match(stderr, /has no signature/, story);
+        else assert.equal(/gets a signature/.test(stderr), willBeSigned, story);
+        if (state === "changed" || (state === "unsigned" && tree === "keyed"))
+          assert.equal(code, 1, story);
+      }
+    }
   });
 
   test("dnf keeps its key and its groups", async (t) => {

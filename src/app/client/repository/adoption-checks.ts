@@ -88,7 +88,8 @@ export async function isClientFile(name: string, file: string): Promise<boolean>
   });
   if (!found?.isFile() || found.size > clientFileBytesMax) return false;
   const bytes = await (isNamed ? readFile(file) : readFile(file).catch(() => Buffer.alloc(0)));
-  if (settingsName.test(name)) return !/:\/\/[^/\s]+@|^\s*password\s*=/im.test(bytes.toString());
+  if (settingsName.test(name))
+    return !/:\/\/[^/\s]+@|^[^#\n]*pass(word|wd)?\s*[=:]/im.test(bytes.toString());
   const armourAt = bytes.indexOf("-----BEGIN PGP PUBLIC KEY BLOCK-----");
   return isNamed ? publicKeyTags.includes(bytes[0]) || armourAt >= 0 : armourAt === 0;
 }

@@ -16,14 +16,14 @@ import {
   removedDirectory,
   removedPath,
 } from "../../shared/repository-layout/index.ts";
-import type { Compare, Remote } from "../changes/index.ts";
+import type { Compare } from "../changes/index.ts";
 import { Admission, type Candidate } from "./admission.ts";
 import type { AdoptedArchive } from "./adopted-archive.ts";
+import { adoptSignatures } from "./adoption-signatures.ts";
 import { compareGuardedEdit } from "./compare-edit.ts";
-import { secretFingerprint, signersOf } from "./gnupg.ts";
 import { suiteScope } from "./removals.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
-import { chooseGpgKey, refuseUnsigned } from "./set-settings.ts";
+import { readSettings } from "./settings.ts";
 
 /** Makes the repository in a directory of a tree continue an archive. `gpgKey`: `false` if the writers sign alone. */
 export function compareAdoption(
@@ -32,7 +32,7 @@ export function compareAdoption(
   gpgKey: string | false | undefined,
 ): Compare {
   return compareGuardedEdit(directory, async (edit, remote) => {
-    await chooseSigner(whole, gpgKey, { edit, remote });
+    await adoptSignatures(whole, gpgKey, { edit, remote });
     const archive = await withoutRemovedSuites(whole, edit);
     if (archive.suites.size > 0) await adoptSuites(archive, edit);
     const { furtherLists } = archive;
@@ -45,9 +45,16 @@ export function compareAdoption(
     }
     const admission = await Admission.open(edit, packages);
     for (const one of packages) await admission.admit(one);
-    for (const [path, content] of archive.files) await edit.put(path, content);
+    await copyFiles(archive, edit);
     return packages.length;
   });
+}
+
+async function copyFiles({ files }: AdoptedArchive, edit: RepositoryEdit): Promise<void> {
+  // The archive's copy of the key may be older than the repository's.
+  const hasKey = (await readSettings(edit)).gpgKey !== undefined;
+  for (const [path, content] of files)
+    if (!hasKey || !path.endsWith("/repomd.xml.key")) await edit.put(path, content);
 }
 
 /** Leaves out the suites that were removed here since an earlier adoption. */
@@ -92,53 +99,6 @@ async function withoutRemoved(
       `note: skipped ${removed.length} that had been removed here, such as ${JSON.stringify(removed[0])}; to restore one, use: smalti add TREE FILE`,
     );
   return all.filter((_, i) => !found[i]);
-}
-
-/** The users of a signed archive must keep getting a signature that they accept. */
-async function chooseSigner(
-  archive: AdoptedArchive,
-  gpgKey: string | false | undefined,
-  { edit, remote }: { readonly edit: RepositoryEdit; readonly remote: Remote },
-): Promise<void> {
-  const { signatures } = archive;
-  if (gpgKey === undefined && signatures.size > 0)
-    throw new CodedError(
-      "UNSIGNABLE",
-      "this archive is signed, and its users trust that key; name it with --gpg-key. If the writers sign with a key that the users have, pass --no-gpg-key",
-    );
-  if (gpgKey === undefined) return;
-  await chooseGpgKey(edit, gpgKey);
-  if (gpgKey === false) return refuseUnsigned([...signatures.keys()], edit, remote);
-  const fingerprint = await secretFingerprint(gpgKey);
-  warnOfNewSignatures(archive, remote);
-  const keys = new Set<string>();
-  for (const [path, signed] of signatures) {
-    const signers = await signersOf(signed);
-    if (!signers.some(({ primary }) => primary === fingerprint))
-      throw new CodedError(
-        "UNSIGNABLE",
-        `${path} has no valid signature of the key ${fingerprint}, so its users may not trust that key; pass the one that signed it`,
-      );
-    for (const { key } of signers) keys.add(key);
-  }
-  if (keys.size > 1)
-    throw new CodedError(
-      "UNSIGNABLE",
-      "several keys or subkeys have signed this archive, and a repository has only one; once all users have that one, sign the archive with it alone, and adopt it then",
-    );
-  for (const gpgSubkey of keys) edit.configure({ gpgSubkey });
-}
-
-function warnOfNewSignatures(
-  { signatures, suites, furtherLists }: AdoptedArchive,
-  { warn }: Remote,
-): void {
-  for (const name of [...suites.keys()].filter((one) => !signatures.has(`dists/${one}/Release`)))
-    warn(
-      `warning: the unsigned suite ${name} gets a signature; apt warns its users until they have the key`,
-    );
-  if (furtherLists !== undefined && !signatures.has("repodata/repomd.xml"))
-    warn("warning: the unsigned repodata/repomd.xml gets a signature");
 }
 
 /** Deletes the indices of a published copy of the archive. */

@@ -111,6 +111,7 @@ export async function signersOf({
     .split(/^\[GNUPG:\] NEWSIG/m)
     .slice(1)
     .map((lines) => {
+      if (/^\[GNUPG:\] REVKEYSIG /m.test(lines)) return { key: "", primary: "" };
       const [, key = "", primary = ""] = /^\[GNUPG:\] VALIDSIG (\w+) .* (\w+)$/m.exec(lines) ?? [];
       return { key, primary };
     });

@@ -116,13 +116,15 @@ async function signedIndices(state: RepositoryFiles): Promise<readonly string[]>
     : releases;
 }
 
-/** The settings and the key that they name return together, unless that key has been retired since. */
+/** The settings and the key that they name return together, unless that key has been retired or replaced since. */
 async function restoreSettings(
   edit: RepositoryEdit,
   old: RepositoryFiles,
   remote: Remote,
 ): Promise<void> {
   const [settings, leaf] = [await readSettings(old), await old.file(gpgKeyPath)];
+  const { gpgKey, gpgSubkey } = await readSettings(edit);
+  if (gpgKey !== undefined) return edit.configure({ ...settings, gpgKey, gpgSubkey });
   const isRetired =
     settings.gpgKey !== undefined &&
     (await areSignaturesReplaced(await signedIndices(old), old, remote));

@@ -23,6 +23,9 @@ import { findUnsigned, signingAdvice } from "./index-signing.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import { encodeSettings, readSettings } from "./settings.ts";
 
+/** Where the users of an adopted RPM archive may fetch its key. */
+const adoptedKeyPath = "repodata/repomd.xml.key";
+
 /** The settings to change. `gpgKey` names a secret key of the local GnuPG, and `false` ends its use. */
 export interface SettingsChange extends Omit<RepositorySettings, "gpgKey" | "gpgSubkey"> {
   readonly gpgKey?: string | false | undefined;
@@ -35,6 +38,8 @@ export async function chooseGpgKey(edit: RepositoryEdit, key: string | false): P
   edit.configure({ gpgKey, gpgSubkey });
   await edit.write(gpgKeyPath, gpgKey === undefined ? undefined : await exportKey(gpgKey));
   const old = await readSettings(edit);
+  if (gpgKey !== undefined && old.gpgKey !== undefined && (await edit.entry(adoptedKeyPath)))
+    await edit.write(adoptedKeyPath, await exportKey(gpgKey));
   return old.gpgKey !== gpgKey || old.gpgSubkey !== gpgSubkey;
 }
 

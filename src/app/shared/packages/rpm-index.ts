@@ -145,8 +145,12 @@ export const rpmFormat: PackageFormat = {
   identityOf: (path) => path.replace(/(?<!\d)0+(?=\d)/g, "").replace(/[_+.]+/g, "."),
   compareVersions: compareRpmVersions,
   describe: describeRpm,
-  entryPointOf: async (path) =>
-    /^repodata\/(repomd\.xml(\.asc)?|superseded|\w{64}-.*)$/.test(path) ? entryPoint : undefined,
+  async entryPointOf(path, view) {
+    if (/^repodata\/(repomd\.xml(\.asc)?|superseded|\w{64}-.*)$/.test(path)) return entryPoint;
+    // An adopted list keeps its name.
+    const repomd = path.startsWith("repodata/") ? await view.read(entryPoint) : undefined;
+    return repomd?.includes(`href="${path}"`) ? entryPoint : undefined;
+  },
   indicesOf: (_, view) => allIndices(view),
   allIndices,
   read: async (_, view) => entriesOf(await openLists(view)),
