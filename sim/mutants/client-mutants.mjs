@@ -44,7 +44,7 @@ export const clientMutants = [
   },
   {
     file: "app/client/web-root/web-root.js",
-    find: ", records.beforeChange",
+    find: ", this.#options.records.beforeChange",
     put: "",
     says: "a client: a takedown does not run the hook",
     test: "system/trees/export-accidents",

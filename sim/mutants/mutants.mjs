@@ -1141,7 +1141,7 @@ export const mutants = [
   },
   {
     file: "app/shared/import/ssrf-guard.js",
-    find: "if (isPrivateAddress(address))",
+    find: "if (!isAllowed && isPrivateAddress(address))",
     put: "if (false)",
     says: "a source may lead to an address within the network",
   },

@@ -9,8 +9,8 @@ import {
   takedownSignersFault,
 } from "../../../core/mirror/index.ts";
 import { takedownEndpoint } from "../../shared/api/index.ts";
-import { RecentActions } from "../../shared/async/index.ts";
-import { bodyOf, sendResult } from "../gateway/index.ts";
+import { FairLimiter, RecentActions } from "../../shared/async/index.ts";
+import { bodyOf, runFairly, sendResult } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 import { isOutdatedClient, type RepositoryGuard } from "../repository-guard/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -81,12 +81,19 @@ export class NoticeIntake {
 
 /** Registers the route that takes notices. */
 export function noticeRoutes(server: FastifyInstance, current: () => NoticeIntake): void {
+  // The notice of an outdated client costs a search for its content, and anybody who has it can repeat it.
+  const searches = new FairLimiter(1);
   server.post(
     takedownEndpoint.route,
     { bodyLimit: limits.messageBytesMax },
     async (request, reply) => {
       const isOutdated = isOutdatedClient(request.query);
-      return sendResult(reply, await current().submit(bodyOf(request), { isOutdated }));
+      const submit = (): ReturnType<NoticeIntake["submit"]> =>
+        current().submit(bodyOf(request), { isOutdated });
+      return sendResult(
+        reply,
+        await (isOutdated ? runFairly(request, searches, submit) : submit()),
+      );
     },
   );
 }

@@ -6,6 +6,8 @@ import {
   fileLocationsEndpoint,
   type NamedFile,
 } from "../../../shared/api/index.ts";
+import { FairLimiter } from "../../../shared/async/index.ts";
+import { runFairly } from "../limits/fair-share.ts";
 import { refuseCode } from "../responses.ts";
 
 /** An index of the published files. */
@@ -23,6 +25,8 @@ const sampleWaitMs = 2000;
 
 /** Serves the locations of published files, by digest and by name. */
 export function fileLocationsRoute(server: FastifyInstance, currentIndex: () => FileLookup): void {
+  // A lookup follows each path through many heights.
+  const lookups = new FairLimiter(1);
   server.get(fileLocationsEndpoint.route, async (request, reply) => {
     const { sha256, name } = request.query as { sha256?: unknown; name?: unknown };
     if (sha256 !== undefined && !isDigest(sha256))
@@ -35,7 +39,8 @@ export function fileLocationsRoute(server: FastifyInstance, currentIndex: () => 
         "BUSY",
         "this host is still indexing its files; try again in a minute",
       );
-    return reply.header("cache-control", "no-store").send(lookUp(currentIndex(), { sha256, name }));
+    const found = await runFairly(request, lookups, () => lookUp(currentIndex(), { sha256, name }));
+    return reply.header("cache-control", "no-store").send(found);
   });
 }
 
