@@ -291,13 +291,15 @@ describe(page.path, { concurrency: false }, () => {
     await must("createrepo_c", ["--simple-md-filenames", at("any")]);
     const repomd = at("any/repodata/repomd.xml");
     const states = {
-      signed: () => gpg.run("--yes", "--armor", "--detach-sign", repomd),
+      signed: () => gpg.run("--yes", "-u", keyName, "--armor", "--detach-sign", repomd),
+      foreign: () => gpg.run("--yes", "-u", "staging@", "--armor", "--detach-sign", repomd),
       changed: () => appendFile(repomd, "\n"),
       unsigned: () => rm(`${repomd}.asc`),
     };
     const adopt = (tree: string, option: string) =>
       shell(`SMALTI_GPG_KEY=${keyName} smalti repo adopt ${at("any")} ${tree} ${option}`);
     await states.signed();
+    await gpg.run("--quick-gen-key", "staging@example.org", "ed25519");
     await outputOf(adopt("keyed", ""));
     await run("smalti key create any", "smalti key sign any writers/repodata/repomd.xml");
     const cases = ["new", "keyed", "writers"].flatMap((tree) =>
@@ -309,8 +311,10 @@ describe(page.path, { concurrency: false }, () => {
         const { code, stderr } = await adopt(tree, `${option} --dry-run`);
         const story = `${state} archive into ${tree} ${option}: ${stderr}`;
         const willBeSigned = tree !== "new" || option.startsWith("--gpg-key");
-        if (state === "changed") assert.match(stderr, /no valid signature/, story);
-        else if (state === "signed") assert.doesNotMatch(stderr, /no (valid )?signature/, story);
+        const isAnyKey = tree !== "keyed" && option === "--no-gpg-key";
+        if (state === "changed" || (state === "foreign" && !isAnyKey))
+          assert.match(stderr, /no valid signature/, story);
+        else if (state !== "unsigned") assert.doesNotMatch(stderr, /no (valid )?signature/, story);
         else if (tree === "keyed") assert.match(stderr, /has no signature/, story);
         else assert.equal(/gets a signature/.test(stderr), willBeSigned, story);
         if (state === "changed" || (state === "unsigned" && tree === "keyed"))

@@ -276,8 +276,9 @@ class ArchiveReader {
     const { file } = await this.#listed(primary, [checksumIn(list)]);
     for (const entry of (await readIndex([file])).split("<package ").slice(1))
       await this.#readRpm(entry);
-    if (existsSync(this.#at(`${path}.key`)))
-      this.files.set(`${path}.key`, await this.#content(`${path}.key`));
+    for (const name of await readdir(this.#at("repodata")))
+      if (await isClientFile(name, this.#at(`repodata/${name}`)))
+        this.files.set(`repodata/${name}`, await this.#content(`repodata/${name}`));
     const further = furtherLists(repomd);
     for (const data of further)
       for (const one of locationsIn(data))
@@ -287,6 +288,10 @@ class ArchiveReader {
 
   async #readRpm(entry: string): Promise<void> {
     const [path = ""] = locationsIn(entry).map(posix.normalize);
+    if (/<location [^>]*xml:base=/.test(entry))
+      throw refusal(
+        `${JSON.stringify(path)} has an xml:base; run createrepo_c without --baseurl on a directory that has the packages`,
+      );
     const content = await this.#listed(path, [checksumIn(entry)]);
     const found = await inspectPackage(
       { ...content.leaf, file: content.file, name: path },

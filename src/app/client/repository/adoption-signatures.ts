@@ -11,16 +11,9 @@ import { readSettings } from "./settings.ts";
 
 const refusal = (message: string): CodedError => new CodedError("UNSIGNABLE", message);
 
-/** Whose signature of the old archive counts. */
-interface Trusted {
-  readonly accepts: (primary: string) => Promise<boolean> | boolean;
-  /** Completes "has no valid signature of". */
-  readonly advice: string;
-}
-
 /**
- * The gate for the signatures of an adoption. `gpgKey` is `false` if the writers sign alone. A repository that has a
- * GnuPG key keeps it. Throws UNSIGNABLE.
+ * The gate for the signatures of an adoption. `gpgKey` is `false` if the writers sign alone. Only the first
+ * adoption chooses a key. Throws UNSIGNABLE.
  */
 export async function adoptSignatures(
   archive: AdoptedArchive,
@@ -32,9 +25,13 @@ export async function adoptSignatures(
     throw refusal(
       "this archive is signed, and its users trust that key; name it with --gpg-key. If the writers sign with a key that the users have, pass --no-gpg-key",
     );
-  const hasKey = (await readSettings(edit)).gpgKey !== undefined;
-  const keys = await verifyAll(archive, await trustedFor(gpgKey, hasKey));
-  await checkUnsigned(archive, { hasKey, getsKey: typeof gpgKey === "string" }, { edit, remote });
+  const { gpgKey: current, adoptedKey } = await readSettings(edit);
+  const known = [adoptedKey, current].flatMap((one) => one ?? []);
+  const hasKey = known.length > 0;
+  const given = typeof gpgKey === "string" ? [await secretFingerprint(gpgKey)] : [];
+  const { keys, primary } = await verifyAll(archive, hasKey ? known : given);
+  await checkUnsigned(archive, { hasKey, getsKey: given.length > 0 }, { edit, remote });
+  if (adoptedKey === undefined && primary !== undefined) edit.configure({ adoptedKey: primary });
   if (gpgKey === undefined || (hasKey && gpgKey !== false)) return;
   await chooseGpgKey(edit, gpgKey);
   if (gpgKey === false) return refuseUnsigned([...signatures.keys()], edit, remote);
@@ -45,41 +42,32 @@ export async function adoptSignatures(
   for (const gpgSubkey of keys) edit.configure({ gpgSubkey });
 }
 
-async function trustedFor(gpgKey: string | false | undefined, hasKey: boolean): Promise<Trusted> {
-  if (typeof gpgKey !== "string")
-    return {
-      accepts: () => true,
-      advice:
-        "a key that GnuPG has; import the archive's public key with gpg --import, or sign it again",
-    };
-  const fingerprint = await secretFingerprint(gpgKey);
-  // The repository may have changed its key since the first adoption.
-  if (hasKey)
-    return {
-      accepts: (primary) => secretFingerprint(primary).then(Boolean, () => false),
-      advice: "one of your secret keys; sign it again",
-    };
-  return {
-    accepts: (primary) => primary === fingerprint,
-    advice: `the key ${fingerprint}, so its users may not trust that key; pass the one that signed it`,
-  };
-}
-
-/** Returns the keys and subkeys that have signed. */
+/**
+ * Requires a signature of one of the `trusted` keys on every signed index. Without any, the key of the first index must
+ * have signed all. Returns that key, and all keys and subkeys that have signed.
+ */
 async function verifyAll(
   { signatures }: AdoptedArchive,
-  { accepts, advice }: Trusted,
-): Promise<ReadonlySet<string>> {
+  trusted: readonly string[],
+): Promise<{ readonly keys: ReadonlySet<string>; readonly primary: string | undefined }> {
   const keys = new Set<string>();
+  let primary: string | undefined;
   for (const [path, signed] of signatures) {
+    const accepted = trusted.length > 0 ? trusted : primary && [primary];
     const signers = await signersOf(signed);
-    const verdicts = await Promise.all(
-      signers.map(({ primary }) => primary !== "" && accepts(primary)),
+    const signer = signers.find(
+      (one) => one.primary !== "" && (!accepted || accepted.includes(one.primary)),
     );
-    if (!verdicts.includes(true)) throw refusal(`${path} has no valid signature of ${advice}`);
+    if (signer === undefined)
+      throw refusal(
+        accepted
+          ? `${path} has no valid signature of the key ${[...new Set(accepted)].join(" or ")}; if that key is not revoked, sign the archive with it. A first adoption needs the key that the users trust`
+          : `${path} has no valid signature of a key that GnuPG has; import the archive's public key with gpg --import, or sign it again`,
+      );
+    primary ??= signer.primary;
     for (const { key } of signers) keys.add(key);
   }
-  return keys;
+  return { keys, primary };
 }
 
 /** No index gets its first signature unnoticed, and none from a key that the users already trust. */

@@ -23,7 +23,6 @@ import { adoptSignatures } from "./adoption-signatures.ts";
 import { compareGuardedEdit } from "./compare-edit.ts";
 import { suiteScope } from "./removals.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
-import { readSettings } from "./settings.ts";
 
 /** Makes the repository in a directory of a tree continue an archive. `gpgKey`: `false` if the writers sign alone. */
 export function compareAdoption(
@@ -50,11 +49,21 @@ export function compareAdoption(
   });
 }
 
-async function copyFiles({ files }: AdoptedArchive, edit: RepositoryEdit): Promise<void> {
-  // The archive's copy of the key may be older than the repository's.
-  const hasKey = (await readSettings(edit)).gpgKey !== undefined;
-  for (const [path, content] of files)
-    if (!hasKey || !path.endsWith("/repomd.xml.key")) await edit.put(path, content);
+/** A repeated adoption replaces no key or settings of clients: the repository's may be newer. */
+async function copyFiles(
+  { files, furtherLists = [] }: AdoptedArchive,
+  edit: RepositoryEdit,
+): Promise<void> {
+  const isRepeated = (await edit.entry(markerDirectory)) !== undefined;
+  for (const [path, content] of files) {
+    const isList = furtherLists.some((one) => one.includes(`href="${path}"`));
+    const present = isRepeated && !isList ? await edit.files.file(path) : undefined;
+    if (present === undefined) await edit.put(path, content);
+    else if (present.digest !== content.leaf.digest)
+      edit.warn(
+        `note: kept ${JSON.stringify(path)}, which differs in the archive; to replace it, use: smalti publish FILE TREE/PATH`,
+      );
+  }
 }
 
 /** Leaves out the suites that were removed here since an earlier adoption. */

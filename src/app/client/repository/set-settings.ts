@@ -27,7 +27,8 @@ import { encodeSettings, readSettings } from "./settings.ts";
 const adoptedKeyPath = "repodata/repomd.xml.key";
 
 /** The settings to change. `gpgKey` names a secret key of the local GnuPG, and `false` ends its use. */
-export interface SettingsChange extends Omit<RepositorySettings, "gpgKey" | "gpgSubkey"> {
+export interface SettingsChange
+  extends Omit<RepositorySettings, "gpgKey" | "gpgSubkey" | "adoptedKey"> {
   readonly gpgKey?: string | false | undefined;
 }
 
@@ -38,8 +39,11 @@ export async function chooseGpgKey(edit: RepositoryEdit, key: string | false): P
   edit.configure({ gpgKey, gpgSubkey });
   await edit.write(gpgKeyPath, gpgKey === undefined ? undefined : await exportKey(gpgKey));
   const old = await readSettings(edit);
-  if (gpgKey !== undefined && old.gpgKey !== undefined && (await edit.entry(adoptedKeyPath)))
-    await edit.write(adoptedKeyPath, await exportKey(gpgKey));
+  const isNew = gpgKey !== undefined && old.gpgKey !== undefined && gpgKey !== old.gpgKey;
+  // That file may also have the key of the packages.
+  const keys = isNew ? await edit.read(adoptedKeyPath) : undefined;
+  if (isNew && keys?.includes("-----BEGIN PGP"))
+    await edit.write(adoptedKeyPath, Buffer.concat([await exportKey(gpgKey), keys]));
   return old.gpgKey !== gpgKey || old.gpgSubkey !== gpgSubkey;
 }
 

@@ -21,6 +21,7 @@ const schema = v.strictObject({
   architectures: v.optional(v.pipe(v.array(architecture), v.minLength(1), v.maxLength(64))),
   gpgKey: fingerprint,
   gpgSubkey: fingerprint,
+  adoptedKey: fingerprint,
 });
 
 /** Returns the settings of a repository. Throws FOREIGN_INDEX. */

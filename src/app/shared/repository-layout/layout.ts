@@ -18,6 +18,8 @@ export interface RepositorySettings {
   readonly gpgKey?: string | undefined;
   /** The part of that key which signs. Users may lack the newest subkey, which GnuPG would choose. */
   readonly gpgSubkey?: string | undefined;
+  /** The fingerprint of the key that signed the adopted archive. */
+  readonly adoptedKey?: string | undefined;
 }
 
 /** An empty file. Writers refuse the changes of 0.4.0 and earlier to a repository that has it. */
