@@ -124,6 +124,38 @@ describe("what web servers answer", () => {
     }
   });
 
+  test(
+    "a resumed file has the length and the version of its first response",
+    tier("ci"),
+    async () => {
+      const now = new Date().toUTCString();
+      for (const { headers, range, part, expected } of [
+        // The rest is cut short, is of another length, or follows a version that may have changed within its second.
+        { headers: {}, range: "2-5/6", part: "cd", expected: "abcdef" },
+        { headers: {}, range: "2-6/7", part: "XXXXX", expected: "abcdef" },
+        {
+          headers: { "last-modified": now, date: now },
+          range: "2-5/6",
+          part: "XXXX",
+          expected: "abcdef",
+        },
+      ]) {
+        let requests = 0;
+        const { text } = await imported((request, response) => {
+          const common = { ...headers, etag: '"1"', connection: "close" };
+          if (++requests === 1)
+            response
+              .writeHead(200, { ...common, "content-length": 6 })
+              .write("ab", () => request.socket.end());
+          else if (requests === 2 && request.headers.range)
+            response.writeHead(206, { ...common, "content-range": `bytes ${range}` }).end(part);
+          else response.writeHead(200, common).end("abcdef");
+        });
+        assert.equal(text, expected, range);
+      }
+    },
+  );
+
   test("a server may close each connection before its response has been read", async () => {
     const names = Array.from({ length: 30 }, (_, i) => `f${i}`);
     const closing: Handler = ({ socket }) =>

@@ -58,7 +58,11 @@ describe("a takedown reaches the web root and the hook", () => {
       renameSync(at(name, `${name}-a`), at(`${name}-elsewhere`));
       symlinkSync(at(`${name}-elsewhere`), at(name, `${name}-a`));
       await takeDown();
-      await assert.rejects(exportWebRoot({ ...options, follow }), { code: "UNSAFE_TARGET" });
+      // The second run finds nothing left to remove.
+      for (const hook of ["false", options.hook])
+        await assert.rejects(exportWebRoot({ ...options, follow, hook }), {
+          code: "UNSAFE_TARGET",
+        });
       assert.deepEqual(readTexts(copy), { file: "b" });
     });
   }

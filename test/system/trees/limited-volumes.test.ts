@@ -32,8 +32,8 @@ describe("get and export", () => {
   test("refuse names that the file system does not distinguish, and follow a change of case", async (t) => {
     const top = limitedVolume(t, "exfat");
     for (const files of [
-      { "A.txt": "1", "Dir/a": "2" },
-      { "a.txt": "3", "dir/a": "4" },
+      { "A.txt": "1", "Dir/a": "2", größe: "same" },
+      { "a.txt": "3", "dir/a": "4", Größe: "same" },
     ]) {
       await publish("case", files);
       for (const run of commands("case", top)) await run();
@@ -41,6 +41,19 @@ describe("get and export", () => {
     }
     await publish("case", { "a.txt": "3", "dir/a": "4", "DIR/b": "5" });
     for (const run of commands("case", top)) await assert.rejects(run(), { code: "NAMES_COLLIDE" });
+  });
+
+  test("get keeps a user's file with another spelling, or in the place of a link", async (t) => {
+    const top = limitedVolume(t, "exfat");
+    const mine = { "Notes.txt": "mine", latest: "mine" };
+    writeTexts(top, mine);
+    const get = () =>
+      download({ ...open(), target: "own" }, { to: top, onWarning: () => undefined });
+    await publish("own", { latest: ">notes.txt" });
+    await get();
+    await publish("own", { "notes.txt": "theirs" });
+    await assert.rejects(get(), { code: "NAMES_COLLIDE" });
+    assert.deepEqual(readTexts(top), mine);
   });
 
   test("name the links that they leave out, and fetch nothing twice without modes", async (t) => {

@@ -15,10 +15,12 @@ import { dirname } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import {
+  ExportError,
   isUnsupported,
   type LocalDirectory,
   lstatIfPresent,
   type OwnedDestination,
+  Spellings,
 } from "../directory/index.ts";
 import { type MirrorClient, withPath } from "../verify/index.ts";
 import { digestOfFile, hashFile, type SpareFiles } from "./spare-files.ts";
@@ -35,6 +37,7 @@ export class Target {
   /** Directory → whether it is new, and so has no earlier files. Bound: the leaves of one export, or of one batch. */
   readonly #isNew = new Map<string, boolean>();
   readonly #onFile: OnFile | undefined;
+  readonly #spellings = new Spellings();
 
   readonly #spare: SpareFiles | undefined;
 
@@ -52,6 +55,17 @@ export class Target {
   prepare(path: string): void {
     const parent = dirname(path);
     if (!this.#isNew.has(parent)) this.#isNew.set(parent, this.#directory.makeParents(path));
+    if (!this.#isNew.get(parent)) this.#refuseAlias(this.#directory.pathOf(path));
+  }
+
+  /** A file with another spelling may be the user's own. */
+  #refuseAlias(file: string): void {
+    if (this.#destination.abilities.has("names") || lstatIfPresent(file) === undefined) return;
+    if (this.#spellings.isAlias(file))
+      throw new ExportError(
+        "NAMES_COLLIDE",
+        `${JSON.stringify(file)} would replace a local file whose name differs only in case or Unicode form; move that file away, or let --delete remove it`,
+      );
   }
 
   /** Whether a prepared path has the right content. */
@@ -83,8 +97,7 @@ export class Target {
 
   link(path: string, target: string): void {
     if (!this.#destination.abilities.has("links")) {
-      // What the path had before is outdated.
-      this.#directory.remove(path);
+      if (this.#directory.mayDelete) this.#directory.remove(path);
       this.#destination.leftOut.add("links", path);
       return;
     }

@@ -1,5 +1,5 @@
-import { join } from "node:path";
-import { type LocalDirectory, lstatIfPresent } from "../directory/index.ts";
+import { foldName } from "../../../core/mirror/index.ts";
+import type { LocalDirectory, OwnedDestination } from "../directory/index.ts";
 import { directoriesAbove, LocalPaths } from "../local/index.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { itemOf } from "./listing.ts";
@@ -8,16 +8,18 @@ import { itemOf } from "./listing.ts";
  * Returns the extraneous files, sorted, that must go before a download: those that are taken down, or in the way of
  * the tree. The others stay until no index names them.
  */
-export function findObstacles(plan: CopyPlan, directory: string): ReadonlySet<string> {
+export function findObstacles(
+  plan: CopyPlan,
+  { directory, abilities }: Pick<OwnedDestination, "directory" | "abilities">,
+): ReadonlySet<string> {
   const obstacles = new Set<string>();
   if (plan.extraneous.length === 0) return obstacles;
-  const blocked = new Set(conflicts(plan, directory));
+  const blocked = new Set(conflicts(plan, directory.root));
+  // Deleting such a file later would delete one of the tree.
+  const isAlias = abilities.has("names") ? () => false : respelled(plan);
   for (const { path } of plan.withheld) blocked.add(path);
   for (const path of plan.extraneous)
-    if (
-      [...directoriesAbove(path), path].some((one) => blocked.has(one)) ||
-      hasAlias(directory, path)
-    )
+    if ([...directoriesAbove(path), path].some((one) => blocked.has(one) || isAlias(one)))
       obstacles.add(path);
   return obstacles;
 }
@@ -39,29 +41,18 @@ function* conflicts(plan: CopyPlan, directory: string): Generator<string> {
   }
 }
 
-/** Where case or Unicode form is ignored, deleting a file later could delete one of the tree. */
-function hasAlias(directory: string, path: string): boolean {
-  const spellings = [
-    path.toUpperCase(),
-    path.toLowerCase(),
-    path.normalize("NFC"),
-    path.normalize("NFD"),
-  ];
-  const twins = spellings.flatMap((other) =>
-    other === path ? [] : (statusOf(join(directory, other)) ?? []),
-  );
-  return twins.some((twin) => twin === statusOf(join(directory, path)));
-}
-
-/** Some file systems give each spelling of a name its own inode number. */
-function statusOf(path: string): string | undefined {
-  try {
-    const stat = lstatIfPresent(path);
-    return stat && `${stat.size} ${stat.mtimeMs}`;
-  } catch {
-    // The other spelling may be too long, or lead through a file.
-    return undefined;
-  }
+/** Returns a test for the paths that are another spelling of one that the plan writes, or of a directory above it. */
+function respelled(plan: CopyPlan): (path: string) => boolean {
+  // Bound: the entries of the directories that change.
+  const spellings = new Map<string, string>();
+  for (const step of plan.steps)
+    for (const [prefix, , , rows] of "part" in step ? [step.part] : [])
+      for (const path of [
+        ...directoriesAbove(`${prefix}-`),
+        ...rows.map((row) => prefix + itemOf(row).name),
+      ])
+        spellings.set(foldName(path), path);
+  return (path) => (spellings.get(foldName(path)) ?? path) !== path;
 }
 
 /** Yields the local files that a plan may overwrite. */

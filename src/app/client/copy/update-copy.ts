@@ -265,7 +265,7 @@ async function removeObstacles(
       ? plan.localFiles
       : await countLeaves(client, trusted.root, filesNeededToDelete(deleted, share));
   refuseMassDeletion(deleted, { total, where: directory.root, share });
-  const obstacles = findObstacles(plan, directory.root);
+  const obstacles = findObstacles(plan, { directory, abilities });
   for (const path of obstacles) directory.remove(path);
   const mayBeFuse = process.platform === "linux" && obstacles.size > 0 && plan.bytes > 0;
   if (mayBeFuse && !abilities.has("names")) await sleep(nameCacheMs);

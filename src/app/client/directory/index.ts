@@ -24,3 +24,4 @@ export {
   syncPath,
 } from "./local-directory.ts";
 export { type FileLock, tryLockFile } from "./lock-file.ts";
+export { Spellings } from "./spellings.ts";

@@ -52,6 +52,11 @@ export class LocalDirectory {
     this.#options = options;
   }
 
+  /** Whether the user has allowed deletions. */
+  get mayDelete(): boolean {
+    return this.#options.clears !== "nothing";
+  }
+
   pathOf(path: string): string {
     if (/(^|\/)\.\.(\/|$)/.test(path))
       throw new ExportError(

@@ -23,7 +23,7 @@ const retryMsMax = 30_000;
 const cachedNodesMax = 4096;
 /** The codes of failures that can pass without the operator. */
 const transientCodes =
-  /^(NO_SERVER|NO_QUORUM|VERIFICATION_FAILED|STALE|MIRROR_LATE|ROLLED_BACK|CLOCK_WRONG|HOOK_FAILED)$/;
+  /^(NO_SERVER|NO_QUORUM|VERIFICATION_FAILED|STALE|MIRROR_LATE|ROLLED_BACK|CLOCK_WRONG|HOOK_FAILED|NAMES_COLLIDE)$/;
 
 const defaultKeepDeletedMs = 3 * 86_400_000;
 
@@ -42,8 +42,8 @@ export class Exporter {
   readonly #root: WebRoot;
   readonly #metadata: MetadataWriter;
   readonly #delayed: DelayedExport | undefined;
-  /** Tree → why its content could not be fetched. It keeps its old indices. Bound: the exported trees. */
-  readonly #stalled = new Map<string, NoHonestServerError>();
+  /** Tree → why its content could not be fetched or written. It keeps its old indices. Bound: the exported trees. */
+  readonly #stalled = new Map<string, unknown>();
   /** The state whose proofs this process has last written. */
   #proven: VerifiedHead | undefined;
   /** What the hook is told about. */
@@ -259,7 +259,8 @@ export class Exporter {
     for (const tree of trees.filter((name) => !this.#stalled.has(name)))
       await step(tree).catch((error: unknown) => {
         this.#options.signal?.throwIfAborted();
-        if (!(error instanceof NoHonestServerError)) throw error;
+        if (!(error instanceof NoHonestServerError) && codeOf(error) !== "NAMES_COLLIDE")
+          throw error;
         this.#stalled.set(tree, error);
       });
     return trees.filter((name) => !this.#stalled.has(name));

@@ -17,11 +17,12 @@ export class HookSchedule {
   readonly #deps: HookDeps;
   #running: Promise<void> | undefined;
   /** The number of removals by notices so far, and of those that a successful run has seen. */
-  #takedowns = 0;
+  #takedowns: number;
   #announcedTakedowns = 0;
 
   constructor(deps: HookDeps) {
     this.#deps = deps;
+    this.#takedowns = Number(deps.records.hasTakedown);
   }
 
   get hasTakedown(): boolean {
@@ -29,7 +30,9 @@ export class HookSchedule {
   }
 
   noteTakedown(): void {
+    if (this.#deps.hook === undefined) return;
     this.#takedowns++;
+    this.#deps.records.setTakedown(true);
   }
 
   async untilIdle(): Promise<void> {
@@ -44,7 +47,9 @@ export class HookSchedule {
     if (this.#deps.hook === undefined || (records.announced === state && !this.hasTakedown)) return;
     const isLease = !this.hasTakedown && records.announced?.startsWith(`${logSize} `);
     await this.#run(height, isLease ? "lease" : "update");
-    if (!this.hasTakedown) records.announce(state);
+    // A notice may have arrived meanwhile.
+    while (this.hasTakedown) await this.#run(height, "update");
+    records.announce(state);
   }
 
   /** Runs the hook in the middle of an update, if a notice has removed files since it last ran. */
@@ -64,6 +69,7 @@ export class HookSchedule {
     try {
       await this.#running;
       this.#announcedTakedowns = seen;
+      this.#deps.records.setTakedown(this.hasTakedown);
     } finally {
       this.#running = undefined;
     }

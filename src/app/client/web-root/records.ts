@@ -85,6 +85,17 @@ export class Records {
     writeFileSync(join(this.#path, "announced"), state);
   }
 
+  /** Whether a notice has removed a file that no hook has seen since. */
+  get hasTakedown(): boolean {
+    return lstatIfPresent(join(this.#path, "takedown")) !== undefined;
+  }
+
+  setTakedown(isPending: boolean): void {
+    const file = join(this.#path, "takedown");
+    if (isPending) writeFileSync(file, "");
+    else removeFile(file);
+  }
+
   beginUpdate(): void {
     this.#isCounted = false;
   }

@@ -4,6 +4,7 @@ import { posix } from "node:path";
 import { isInForce, type Notice, noticeCovers } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { markerDirectory, possibleRepositories } from "../../shared/repository-layout/index.ts";
+import type { PathRecord } from "./ledger.ts";
 import { type ExportedTree, removeStored } from "./stored-files.ts";
 
 /** Writers renew their lease every minute. */
@@ -22,17 +23,27 @@ export function momentOf({ tsMs, leaseS }: VerifiedHead, clockMs: number): Momen
   return { earliestMs: Math.min(latestMs, confirmedMs + unconfirmedMsMax), latestMs };
 }
 
-/** Removes what the notices cover, including files that are in their grace period. Returns their number. */
-export function removeTakenDown(tree: ExportedTree, notices: readonly Notice[]): number {
-  let removed = 0;
-  for (const notice of notices.filter(isInForce))
-    for (const batch of tree.ledger.storing(notice.content)) {
-      const covered = batch.filter(({ path }) => noticeCovers(notice, { tree: tree.name, path }));
-      tree.ledger.transact(covered, (record) => {
-        removed += Number(removeStored(tree, record));
-      });
+/** Removes what the notices cover, including files that are in their grace period. One that fails does not save the others. */
+export function removeTakenDown(
+  tree: ExportedTree,
+  notices: readonly Notice[],
+  onRemoved: () => void,
+): void {
+  const errors: unknown[] = [];
+  const remove = (record: PathRecord): void => {
+    try {
+      if (removeStored(tree, record)) onRemoved();
+    } catch (error) {
+      errors[0] ??= error;
     }
-  return removed;
+  };
+  for (const notice of notices.filter(isInForce))
+    for (const batch of tree.ledger.storing(notice.content))
+      tree.ledger.transact(
+        batch.filter(({ path }) => noticeCovers(notice, { tree: tree.name, path })),
+        remove,
+      );
+  if (errors.length > 0) throw errors[0];
 }
 
 /** Removes the files whose grace period of `keepMs` has ended. Returns their number. */

@@ -1,11 +1,15 @@
-import { lstatSync, lutimesSync, mkdirSync, readdirSync, rmSync, type Stats } from "node:fs";
-import { basename, dirname, join } from "node:path";
-import { foldName, type Leaf } from "../../../core/mirror/index.ts";
-import { type Abilities, ExportError, type LeftOut, LocalDirectory } from "../directory/index.ts";
+import { lstatSync, lutimesSync, mkdirSync, rmSync, type Stats } from "node:fs";
+import { basename, join } from "node:path";
+import type { Leaf } from "../../../core/mirror/index.ts";
+import {
+  type Abilities,
+  ExportError,
+  type LeftOut,
+  LocalDirectory,
+  Spellings,
+} from "../directory/index.ts";
 
 const pathBytesMax = process.platform === "linux" ? 4095 : 1023;
-/** The directories whose spellings are remembered. Paths come in order, and few are that deep. */
-const listedMax = 64;
 
 /** How the file system of a tree is treated. */
 export interface TreeVolume {
@@ -22,8 +26,7 @@ export interface TreeVolume {
 export class TreeDirectory extends LocalDirectory {
   readonly abilities: Abilities;
   readonly #leftOut: LeftOut;
-  /** Directory → folded name → its spelling. Bound: `listedMax` directories. */
-  readonly #spellings = new Map<string, Map<string, string>>();
+  readonly #spellings = new Spellings();
 
   /** Creates the directory. The path of its parent must have no links. Throws UNSAFE_TARGET, NAMES_COLLIDE. */
   constructor(root: string, { abilitiesOf, leftOut, beforeChange }: TreeVolume) {
@@ -80,19 +83,12 @@ export class TreeDirectory extends LocalDirectory {
     if (this.abilities.has("names")) return;
     const file = this.pathOf(path);
     if (super.lstat(path) && this.#isAlias(file)) rmSync(file, { recursive: true });
-    this.#spellings.get(dirname(file))?.set(foldName(basename(file)), basename(file));
+    this.#spellings.note(file);
   }
 
   /** Whether an existing file has another spelling. */
   #isAlias(file: string): boolean {
-    if (this.abilities.has("names")) return false;
-    const [directory, name] = [dirname(file), basename(file)];
-    if (this.#spellings.get(directory)?.get(foldName(name)) === name) return false;
-    const names = readdirSync(directory);
-    if (this.#spellings.size >= listedMax) this.#spellings.clear();
-    this.#spellings.set(directory, new Map(names.map((one) => [foldName(one), one])));
-    // HFS+ stores every name decomposed.
-    return !names.includes(name) && !names.includes(name.normalize("NFD"));
+    return !this.abilities.has("names") && this.#spellings.isAlias(file);
   }
 }
 

@@ -296,8 +296,10 @@ export class WebRoot {
   }
 
   #applyNotices(tree: ExportedTree): number {
-    const removed = removeTakenDown(tree, [...this.#notices.values()].flat());
-    if (removed > 0) this.#options.onTakenDown();
+    let removed = 0;
+    removeTakenDown(tree, [...this.#notices.values()].flat(), () => {
+      if (removed++ === 0) this.#options.onTakenDown();
+    });
     tree.ledger.update({ notices: this.#noticesRoot });
     this.#retryAtMs.set(tree.name, 0);
     return removed;

@@ -16,7 +16,7 @@ export const concurrentRequestsMax = 6;
 
 /** Error codes of transient failures. A closed connection is one of them. */
 const transientCodes =
-  /^(ECONN|EPIPE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|ENETDOWN|ENETUNREACH|EHOSTDOWN|EHOSTUNREACH|UND_ERR_(SOCKET|\w*TIMEOUT|ABORTED))/;
+  /^(ECONN|EPIPE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|ENETDOWN|ENETUNREACH|EHOSTDOWN|EHOSTUNREACH|HPE_|UND_ERR_(SOCKET|RES_CONTENT_LENGTH|\w*TIMEOUT|ABORTED))/;
 const transientStatuses: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
 
 /** A failure that a retry may overcome. */

@@ -4,7 +4,7 @@ import { type FileHandle, lstat, open, readFile, rename, rm, writeFile } from "n
 import { pipeline } from "node:stream/promises";
 import { limits } from "../../../core/base/index.ts";
 import type { PublishedFile } from "./published-files.ts";
-import type { Sink } from "./resumption.ts";
+import type { Sink, Version } from "./resumption.ts";
 import { OtherBytesError, SourceError } from "./source-error.ts";
 
 /** Expected properties of a download. */
@@ -87,7 +87,7 @@ const recordedEveryBytes = 16 * 1024 * 1024;
 /** A download into a file. It continues what an interrupted run has left there. */
 export class Download implements Sink {
   length = 0;
-  validator: string | undefined;
+  version: Version = {};
   readonly isVerified: boolean;
   readonly #options: DownloadOptions;
   readonly #file: string;
@@ -130,19 +130,19 @@ export class Download implements Sink {
       return;
     }
     const record = await readFile(this.#record, "utf8").catch(() => "");
-    const [, length = 0, validator] = /^(\d+) ([ -~]+)\n$/.exec(record) ?? [];
+    const [, length = 0, total, validator] = /^(\d+) (\d*) ([ -~]+)\n$/.exec(record) ?? [];
     this.length = Number(length) <= size ? Number(length) : 0;
     this.#recordedLength = Number(length);
-    this.validator = validator;
+    this.version = { validator, totalBytes: total ? Number(total) : undefined };
     await this.#handle.truncate(this.length);
   }
 
-  async restart(validator: string | undefined, announcedBytes: number): Promise<void> {
-    refuseTooLarge(this.#options.url, announcedBytes);
+  async restart(version: Version): Promise<void> {
+    refuseTooLarge(this.#options.url, version.totalBytes ?? 0);
     await this.#removeRecord();
     if (this.length > 0) await this.#handle.truncate(0);
     this.length = 0;
-    this.validator = validator;
+    this.version = version;
     this.#hash = this.#newHash();
   }
 
@@ -182,10 +182,11 @@ export class Download implements Sink {
 
   /** Lets the next run continue with the bytes so far. */
   async keep(): Promise<void> {
-    if (this.isVerified || this.validator === undefined) return;
+    const { validator, totalBytes = "" } = this.version;
+    if (this.isVerified || validator === undefined) return;
     await this.#handle.sync();
     this.#recordedLength = this.length;
-    await writeFile(this.#record, `${this.length} ${this.validator}\n`);
+    await writeFile(this.#record, `${this.length} ${totalBytes} ${validator}\n`);
   }
 
   async discard(): Promise<void> {

@@ -9,16 +9,22 @@ import {
 /** Age in milliseconds from which a file's date distinguishes it from later versions. */
 const settledMs = 2000;
 
+/** What tells the versions of a resource apart. */
+export interface Version {
+  /** The value of `If-Range`. */
+  readonly validator?: string | undefined;
+  readonly totalBytes?: number | undefined;
+}
+
 /** Takes the bytes of a resource in order. */
 export interface Sink {
   /** Number of bytes so far. */
   readonly length: number;
-  /** The value of `If-Range` that names the version of those bytes. */
-  readonly validator?: string | undefined;
+  readonly version?: Version | undefined;
   /** Whether a hash will expose bytes of two versions, so that resuming needs no validator. */
   readonly isVerified?: boolean;
-  /** Discards all bytes. Those that follow belong to this version, and to a response of this length. */
-  restart(validator: string | undefined, announcedBytes: number): Promise<void> | void;
+  /** Discards all bytes. Those that follow belong to this version. */
+  restart(version: Version): Promise<void> | void;
   append(piece: Buffer): Promise<void> | void;
 }
 
@@ -29,12 +35,12 @@ export class Resumption {
   readonly #startedMs = this.#now();
   readonly #firstLength: number;
   #bestLength: number;
-  #validator: string | undefined;
+  #version: Version;
   #mayResume = true;
 
   constructor(sink: Sink) {
     this.#sink = sink;
-    this.#validator = sink.validator;
+    this.#version = sink.version ?? {};
     this.#firstLength = sink.length;
     this.#bestLength = sink.length;
   }
@@ -45,7 +51,8 @@ export class Resumption {
     if (!this.#mayResume || length === 0) return {};
     const range = `bytes=${length}-`;
     if (isVerified) return { range };
-    return this.#validator === undefined ? {} : { range, "if-range": this.#validator };
+    const { validator } = this.#version;
+    return validator === undefined ? {} : { range, "if-range": validator };
   }
 
   /** Makes the next request one for the whole resource. */
@@ -68,8 +75,9 @@ export class Resumption {
       if (statusCode !== 206) {
         // The offsets of an encoded body are not those of the resource.
         this.#mayResume = headers["content-encoding"] === undefined;
-        this.#validator = this.#mayResume ? validatorOf(response) : undefined;
-        await this.#sink.restart(this.#validator, Number(headers["content-length"]));
+        const totalBytes = lengthIn(headers["content-length"]);
+        this.#version = this.#mayResume ? { validator: validatorOf(response), totalBytes } : {};
+        await this.#sink.restart(this.#version);
       } else if (!this.#continues(response)) {
         this.startOver();
         throw new TransientError(`${url} returned a range other than the requested one`);
@@ -79,17 +87,33 @@ export class Resumption {
       throw error;
     }
     for await (const piece of readBody(response)) await this.#sink.append(piece);
+    // A range may be shorter than the rest, and a body without a length ends with its connection.
+    const { totalBytes = 0 } = statusCode === 206 ? rangeOf(response) : {};
+    if (this.#sink.length < totalBytes)
+      throw new TransientError(
+        `${url}: the response ends at byte ${this.#sink.length} of ${totalBytes}`,
+      );
   }
 
-  #continues({ headers }: ArchiveResponse): boolean {
-    const [, first, last, total] =
-      /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(String(headers["content-range"])) ?? [];
-    const isRest = Number(first) === this.#sink.length && !(Number(last) + 1 < Number(total));
+  #continues(response: ArchiveResponse): boolean {
+    const [{ headers }, { first, totalBytes }] = [response, rangeOf(response)];
+    const { validator = "", totalBytes: known = totalBytes } = this.#version;
     const isSameVersion =
       this.#sink.isVerified === true ||
-      [headers["etag"], headers["last-modified"]].includes(this.#validator ?? "");
+      (totalBytes === known && [headers["etag"], headers["last-modified"]].includes(validator));
+    const isRest = first === this.#sink.length && totalBytes !== undefined;
     return isRest && isSameVersion && headers["content-encoding"] === undefined;
   }
+}
+
+const lengthIn = (text: unknown): number | undefined =>
+  /^\d{1,15}$/.test(String(text)) ? Number(text) : undefined;
+
+function rangeOf({
+  headers,
+}: ArchiveResponse): Partial<Record<"first" | "totalBytes", number | undefined>> {
+  const [, first, total] = /^bytes (\d+)-\d+\/(\d+)$/.exec(String(headers["content-range"])) ?? [];
+  return { first: lengthIn(first), totalBytes: lengthIn(total) };
 }
 
 /**
@@ -101,11 +125,10 @@ export function isSettled({ headers }: ArchiveResponse): boolean {
   return !(dateOf("date") - dateOf("last-modified") < settledMs);
 }
 
-/** A date may stand in `If-Range` only if there is no entity tag. */
+/** Many servers make the entity tag from the date. That may stand in `If-Range` only if there is no tag. */
 function validatorOf(response: ArchiveResponse): string | undefined {
+  if (!isSettled(response)) return undefined;
   const { etag, date, "last-modified": modified } = response.headers;
   if (typeof etag === "string") return etag.startsWith("W/") ? undefined : etag;
-  return typeof modified === "string" && date !== undefined && isSettled(response)
-    ? modified
-    : undefined;
+  return typeof modified === "string" && date !== undefined ? modified : undefined;
 }

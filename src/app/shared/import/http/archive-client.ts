@@ -121,11 +121,13 @@ export class ArchiveClient {
       const range = resumption.headers;
       const headers = { ...options.headers, ...range };
       const response = await this.#get(url, { ...options, headers }).catch((error: unknown) => {
+        // The range does not exist, or the server forbids ranges.
+        if (error instanceof StatusError && range["range"] && [403, 416].includes(error.status)) {
+          resumption.startOver();
+          throw new TransientError(error.message);
+        }
         if (options.isFile === true && this.#isMissing(url, error)) return undefined;
-        if (!(error instanceof StatusError) || error.status !== 416) throw error;
-        // The requested range does not exist.
-        resumption.startOver();
-        throw new TransientError(error.message);
+        throw error;
       });
       if (response !== undefined) await resumption.receive(response);
       return response;
