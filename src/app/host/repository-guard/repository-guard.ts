@@ -23,6 +23,8 @@ import {
 import { type FileIndex, locationsMax } from "../file-index/index.ts";
 import { isGuarded, lookupWork, type RepositorySearch } from "./repository-search.ts";
 
+/** The repositories around a path that are tried. A publisher could nest a hundred. */
+const nestingMax = 3;
 /** Milliseconds that a notice waits for the index of files. A client tries another writer after five seconds. */
 const indexWaitMs = 3000;
 /** Whether a request, by its parsed query, comes from a client that does not check its changes to repositories. */
@@ -43,6 +45,7 @@ interface Ancestor {
   readonly root: Digest;
   /** `undefined` unless it is a repository. */
   readonly formats: readonly FormatName[] | undefined;
+  readonly isGuarded: boolean;
 }
 
 /** Judges the requests of outdated clients against the newest trees. Error codes: CLIENT_TOO_OLD, BUSY. */
@@ -114,14 +117,9 @@ export class RepositoryGuard {
     for (const path of paths) {
       const names = path.split("/");
       yield* this.#descend(ancestors, names.slice(0, -1));
-      const below = (depth: number): string => names.slice(depth + 1).join("/");
-      const depth = ancestors.findLastIndex(
-        ({ formats }, at) => formats && isManagedPath(below(at), formatNames),
-      );
-      yield lookupWork + ancestors.length;
-      const { root, formats = [] } = ancestors[depth] ?? {};
-      if (root && isManagedPath(below(depth), formats) && isGuarded(this.#directories, root))
-        return names.slice(0, depth + 1).join("/");
+      yield lookupWork;
+      const owner = ownerOf(names, ancestors);
+      if (owner !== undefined) return owner;
     }
     return undefined;
   }
@@ -135,7 +133,12 @@ export class RepositoryGuard {
       const entry = directories.get(ancestors.at(-1)?.root ?? trees, name);
       yield lookupWork;
       if (entry?.kind !== "directory") return;
-      ancestors.push({ name, root: entry.root, formats: this.#formatsOf(entry.root) });
+      ancestors.push({
+        name,
+        root: entry.root,
+        formats: this.#formatsOf(entry.root),
+        isGuarded: isGuarded(directories, entry.root),
+      });
     }
   }
 
@@ -152,6 +155,21 @@ export class RepositoryGuard {
   }
 }
 
+/** Returns the guarded repository that manages a path, if the innermost one that could is such. */
+function ownerOf(names: readonly string[], ancestors: readonly Ancestor[]): string | undefined {
+  for (let depth = ancestors.length - 1, tried = 0; depth >= 0 && tried < nestingMax; depth--) {
+    const { formats, isGuarded: isLocked } = ancestors[depth] ?? {};
+    if (formats === undefined) continue;
+    tried++;
+    const path = names.slice(depth + 1).join("/");
+    if (isManagedPath(path, formatNames))
+      return isLocked && isManagedPath(path, formats)
+        ? names.slice(0, depth + 1).join("/")
+        : undefined;
+  }
+  return undefined;
+}
+
 function* mayChangeRepository({ changes }: ChangeList): Steps<boolean> {
   for (const { path } of changes) {
     yield 1;
@@ -164,6 +182,6 @@ function refusalFor(repository: string | undefined): Result<never> | undefined {
   if (repository === undefined) return undefined;
   return fail(
     "CLIENT_TOO_OLD",
-    `this release of smalti could damage the package repository ${JSON.stringify(repository)}; nothing was changed. Run the command with smalti 0.5.0 or later`,
+    `this release of smalti could damage the package repository ${JSON.stringify(repository.slice(0, 200))}; nothing was changed. Run the command with smalti 0.5.0 or later`,
   );
 }
