@@ -293,6 +293,24 @@ describe(page.path, { concurrency: false }, () => {
     const states = {
       signed: () => gpg.run("--yes", "-u", keyName, "--armor", "--detach-sign", repomd),
       foreign: () => gpg.run("--yes", "-u", "staging@", "--armor", "--detach-sign", repomd),
+      expired: async () => {
+        const past = [
+          "--faked-system-time",
+          `${Math.floor(Date.now() / 1000) - 2 * 86_400}`,
+          "--ignore-time-conflict",
+        ];
+        await gpg.run(
+          ...past,
+          "--default-sig-expire",
+          "1d",
+          "--yes",
+          "-u",
+          keyName,
+          "--armor",
+          "--detach-sign",
+          repomd,
+        );
+      },
       changed: () => appendFile(repomd, "\n"),
       unsigned: () => rm(`${repomd}.asc`),
     };
@@ -312,7 +330,7 @@ describe(page.path, { concurrency: false }, () => {
         const story = `${state} archive into ${tree} ${option}: ${stderr}`;
         const willBeSigned = tree !== "new" || option.startsWith("--gpg-key");
         const isAnyKey = tree !== "keyed" && option === "--no-gpg-key";
-        if (state === "changed" || (state === "foreign" && !isAnyKey))
+        if (state === "changed" || state === "expired" || (state === "foreign" && !isAnyKey))
           assert.match(stderr, /no valid signature/, story);
         else if (state !== "unsigned") assert.doesNotMatch(stderr, /no (valid )?signature/, story);
         else if (tree === "keyed") assert.match(stderr, /has no signature/, story);

@@ -61,7 +61,7 @@ async function verifyAll(
     if (signer === undefined)
       throw refusal(
         accepted
-          ? `${path} has no valid signature of the key ${[...new Set(accepted)].join(" or ")}; if that key is not revoked, sign the archive with it. A first adoption needs the key that the users trust`
+          ? `${path} has no valid signature of the key ${[...new Set(accepted)].join(" or ")}; if that key has expired, extend it, and sign the archive with it. A first adoption needs the key that the users trust`
           : `${path} has no valid signature of a key that GnuPG has; import the archive's public key with gpg --import, or sign it again`,
       );
     primary ??= signer.primary;

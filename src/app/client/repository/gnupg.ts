@@ -78,7 +78,7 @@ export async function signText(
   if (isOk) return output;
   throw new CodedError(
     "UNSIGNABLE",
-    `gpg cannot sign with ${key}: ${errors}\nIf the key has expired, extend it. If it has a passphrase, let gpg-agent have it first: sign any file with it, or use gpg-preset-passphrase`,
+    `gpg cannot sign with ${key}: ${errors}\nIf the key has expired, extend it. If its subkey is revoked, choose another with: smalti repo set TREE --gpg-key KEY. If it has a passphrase, let gpg-agent have it first: sign any file with it, or use gpg-preset-passphrase`,
   );
 }
 
@@ -111,8 +111,15 @@ export async function signersOf({
     .split(/^\[GNUPG:\] NEWSIG/m)
     .slice(1)
     .map((lines) => {
-      if (/^\[GNUPG:\] REVKEYSIG /m.test(lines)) return { key: "", primary: "" };
+      // VALIDSIG also follows a signature that has expired, or whose key has expired or was revoked.
+      if (!/^\[GNUPG:\] GOODSIG /m.test(lines)) return { key: "", primary: "" };
       const [, key = "", primary = ""] = /^\[GNUPG:\] VALIDSIG (\w+) .* (\w+)$/m.exec(lines) ?? [];
       return { key, primary };
     });
+}
+
+/** Returns the part of a key with which GnuPG signs today. */
+export async function signingSubkey(key: string): Promise<string | undefined> {
+  const bytes = await signText(Buffer.from("subkey\n"), key, "--clearsign");
+  return (await signersOf({ bytes, text: "subkey" }))[0]?.key || undefined;
 }

@@ -18,7 +18,7 @@ import {
 } from "../../shared/repository-layout/index.ts";
 import type { Compare, Remote, Warn } from "../changes/index.ts";
 import { compareGuardedEdit } from "./compare-edit.ts";
-import { exportKey, secretFingerprint } from "./gnupg.ts";
+import { exportKey, secretFingerprint, signingSubkey } from "./gnupg.ts";
 import { findUnsigned, signingAdvice } from "./index-signing.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import { encodeSettings, readSettings } from "./settings.ts";
@@ -35,11 +35,16 @@ export interface SettingsChange
 /** Has a repository signed with a GnuPG key from now on, or no longer. `FINGERPRINT!` chooses a subkey. Returns whether that is a change. */
 export async function chooseGpgKey(edit: RepositoryEdit, key: string | false): Promise<boolean> {
   const gpgKey = key === false ? undefined : await secretFingerprint(key);
-  const gpgSubkey = /^(?:0x)?([0-9a-f]{16,64})!$/i.exec(key || "")?.[1]?.toUpperCase();
+  const named = /^(?:0x)?([0-9a-f]{16,64})!$/i.exec(key || "")?.[1]?.toUpperCase();
+  // GnuPG would later prefer a newer subkey, which the users may lack.
+  const gpgSubkey = named ?? (gpgKey && (await signingSubkey(gpgKey)));
   edit.configure({ gpgKey, gpgSubkey });
   await edit.write(gpgKeyPath, gpgKey === undefined ? undefined : await exportKey(gpgKey));
   const old = await readSettings(edit);
-  const isNew = gpgKey !== undefined && old.gpgKey !== undefined && gpgKey !== old.gpgKey;
+  const isNew =
+    gpgKey !== undefined &&
+    old.gpgKey !== undefined &&
+    (gpgKey !== old.gpgKey || gpgSubkey !== old.gpgSubkey);
   // That file may also have the key of the packages.
   const keys = isNew ? await edit.read(adoptedKeyPath) : undefined;
   if (isNew && keys?.includes("-----BEGIN PGP"))
