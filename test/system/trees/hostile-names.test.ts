@@ -138,6 +138,7 @@ describe("hostile names on terminals and pages", () => {
       ["publish", source, "names", "--dry-run", "--delete"],
       ["publish", source, wild],
       ["add", "repo", join(source, names[0] ?? "")],
+      ["repo", "ls", wild],
       ["publisher", "ls"],
       ["embargo", "ls"],
       ["embargo", "lift", wild],

@@ -2,11 +2,18 @@
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, truncateSync } from "node:fs";
 import { describe, test } from "node:test";
-import { PackageFolder, RepositoryFiles } from "../../../src/app/client/repository/index.ts";
 import {
+  compareSettings,
+  PackageFolder,
+  RepositoryFiles,
+  readPackages,
+} from "../../../src/app/client/repository/index.ts";
+import {
+  additionUpdate,
   addPackages,
   folderUpdate,
   removalUpdate,
+  repositoryUpdate,
   updateTree,
 } from "../../../src/app/client/update/index.ts";
 import { sessionOf } from "../../../src/app/client/update/publish-directory.ts";
@@ -92,6 +99,33 @@ describe("package repositories", () => {
     };
     await updateTree({ ...sessionOf(options), beforeSending }, removalUpdate(["race/pool/aa"], {}));
     assert.deepEqual([await listed("race"), attempts], [["bb_1_all.deb"], 2]);
+  });
+
+  test("a new suite and a change of the settings notice each other, in either order", async () => {
+    const options = {
+      trust: open().trust,
+      signer: (await loadKeyFile(net().testnet.publisherKey, "publisher")).signer,
+      onWarning: () => undefined,
+    };
+    const files = [await deb("aa")];
+    for (const order of ["add", "set"]) {
+      const tree = `order-${order}`;
+      await addPackages(files, tree, options);
+      const add = additionUpdate(
+        { packages: await readPackages(files, { suite: "new" }) },
+        tree,
+        {},
+      );
+      const set = repositoryUpdate(tree, (at) => compareSettings(at, { label: "Later" }), {});
+      const [slow, fast] = order === "add" ? [add, set] : [set, add];
+      let attempts = 0;
+      const beforeSending = async () => {
+        if (++attempts === 1) await updateTree(sessionOf(options), fast);
+        return {};
+      };
+      await updateTree({ ...sessionOf(options), beforeSending }, slow);
+      assert.match(await net().must("cat", `${tree}/dists/new/Release`), /^Label: Later$/m, order);
+    }
   });
 
   test("one command takes down all versions, and no rollback lists them again", async () => {

@@ -89,7 +89,7 @@ export async function isClientFile(name: string, file: string): Promise<boolean>
   if (!found?.isFile() || found.size > clientFileBytesMax) return false;
   const bytes = await (isNamed ? readFile(file) : readFile(file).catch(() => Buffer.alloc(0)));
   if (settingsName.test(name))
-    return !/:\/\/[^/\s]+@|^[^#\n]*pass(word|wd)?\s*[=:]/im.test(bytes.toString());
+    return !/:\/\/[^/\s]+@|:\/\/\S*\?|^[^#\n]*pass(word|wd)?\s*[=:]/im.test(bytes.toString());
   const armourAt = bytes.indexOf("-----BEGIN PGP PUBLIC KEY BLOCK-----");
   return isNamed ? publicKeyTags.includes(bytes[0]) || armourAt >= 0 : armourAt === 0;
 }

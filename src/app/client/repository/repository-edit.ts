@@ -326,6 +326,20 @@ export class RepositoryEdit implements RepositoryDraft {
       await (this.#writers.get(format)?.(edits) ?? format.write(edits, this));
     await signLocally(this.signedTexts, this, this.#remote);
     await this.#writeGuard();
+    await this.#relyOnSigner();
+  }
+
+  /** A new index and a change of the settings have no path in common, and must conflict all the same. */
+  async #relyOnSigner(): Promise<void> {
+    const paths = new Set(this.#newSettings ? ["dists/superseded", "repodata/superseded"] : []);
+    for (const path of this.signedTexts.keys())
+      if (!(await this.files.entry(path))) paths.add(settingsPath);
+    for (const path of this.#changes.isEffective ? paths : []) {
+      const [inTree, leaf] = [this.files.inTree(path), await this.files.file(path)];
+      if (!this.#changes.has(inTree) && (await this.#mayWrite(path)))
+        await this.put(path, leaf && { leaf });
+      this.#changes.relyOn(inTree);
+    }
   }
 
   async #writeGuard(): Promise<void> {

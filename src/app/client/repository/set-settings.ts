@@ -24,7 +24,7 @@ import type { RepositoryEdit } from "./repository-edit.ts";
 import { encodeSettings, readSettings } from "./settings.ts";
 
 /** Where the users of an adopted RPM archive may fetch its key. */
-const adoptedKeyPath = "repodata/repomd.xml.key";
+const adoptedKeyPaths = ["repodata/repomd.xml.key", "repodata/key.asc"];
 
 /** The settings to change. `gpgKey` names a secret key of the local GnuPG, and `false` ends its use. */
 export interface SettingsChange
@@ -41,15 +41,19 @@ export async function chooseGpgKey(edit: RepositoryEdit, key: string | false): P
   edit.configure({ gpgKey, gpgSubkey });
   await edit.write(gpgKeyPath, gpgKey === undefined ? undefined : await exportKey(gpgKey));
   const old = await readSettings(edit);
-  const isNew =
-    gpgKey !== undefined &&
-    old.gpgKey !== undefined &&
-    (gpgKey !== old.gpgKey || gpgSubkey !== old.gpgSubkey);
-  // That file may also have the key of the packages.
-  const keys = isNew ? await edit.read(adoptedKeyPath) : undefined;
-  if (isNew && keys?.includes("-----BEGIN PGP"))
-    await edit.write(adoptedKeyPath, Buffer.concat([await exportKey(gpgKey), keys]));
-  return old.gpgKey !== gpgKey || old.gpgSubkey !== gpgSubkey;
+  const isChanged = old.gpgKey !== gpgKey || old.gpgSubkey !== gpgSubkey;
+  if (isChanged && gpgKey !== undefined && old.gpgKey !== undefined)
+    await addToKeyFiles(edit, gpgKey);
+  return isChanged;
+}
+
+/** Those files may also have the key of the packages, so they lose none. */
+async function addToKeyFiles(edit: RepositoryEdit, gpgKey: string): Promise<void> {
+  for (const path of adoptedKeyPaths) {
+    const keys = await edit.read(path);
+    if (keys?.includes("-----BEGIN PGP"))
+      await edit.write(path, Buffer.concat([await exportKey(gpgKey), keys]));
+  }
 }
 
 /** Changes the settings of a repository, and the fields of all its suites. Throws USAGE, UNSIGNABLE. */
