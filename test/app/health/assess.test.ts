@@ -49,6 +49,19 @@ test("a reader that names a writer's key is assessed all the same", () => {
   );
 });
 
+test("the cure for a host that does not respond follows from the error", () => {
+  for (const [failure, cure] of [
+    ["CERT_HAS_EXPIRED", /^renew the certificate/],
+    ["UNABLE_TO_VERIFY_LEAF_SIGNATURE", /SSL_CERT_FILE$/],
+    ["HTTP 502, without a status", /\[http\] listen/],
+    ["ECONNREFUSED", /smalti start.*member replace/],
+  ] as const) {
+    const writers = observe().with(0, { url: "w", report: undefined, atMs: 0, failure });
+    const findings = assessHosts(network, { writers, others: [], height: 5 });
+    assert.match(findings.find(({ code }) => code === "host-unreachable")?.next ?? "", cure);
+  }
+});
+
 const faults = [
   ...[
     "disk-full",

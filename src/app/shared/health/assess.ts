@@ -15,6 +15,7 @@ import {
   versionFindings,
 } from "./comparisons.ts";
 import type { HostObservation, SeenHost, SelfReport } from "./host-report.ts";
+import { unreachableCure } from "./unreachable.ts";
 
 // Any finding about a writer prevents "healthy". So that verdict needs the word of all honest writers, which are a quorum,
 // and f liars cannot bring it about. A problem needs more writers than the network can spare, so they cannot cause one.
@@ -75,7 +76,7 @@ function identify(
     return conclusion(
       "host-unreachable",
       `${host} does not respond (${failure}), so nothing on it was checked`,
-      `on that host, run: smalti start; or open its HTTP port${replace}`,
+      unreachableCure(failure, replace),
       host,
     );
   }
