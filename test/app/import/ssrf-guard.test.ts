@@ -92,5 +92,6 @@ test("an import offers no HTTP/2, in which a cancelled response would pass for a
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}/`;
   await assert.rejects((await openSource({ kind: "http", url })).fetch(work, {}));
   const offered = await hello.promise;
-  assert.deepEqual([offered.includes("\x08http/1.1"), offered.includes("\x02h2")], [true, false]);
+  // The extension for ALPN, with its lengths. Its three bytes for HTTP/2 alone could be random ones.
+  assert.ok(offered.includes("\x00\x10\x00\x0b\x00\x09\x08http/1.1"));
 });

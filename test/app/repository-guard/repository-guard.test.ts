@@ -26,9 +26,11 @@ type Deps = ConstructorParameters<typeof RepositoryGuard>[0];
 
 async function guardOver(paths: readonly string[], files: Partial<Deps["files"]> = {}) {
   const { store, rootOf } = treesInMemory();
+  const trees = await rootOf(paths.map((path) => [path, ""]));
   return new RepositoryGuard({
-    archive: { directories: store },
-    role: { state: { trees: await rootOf(paths.map((path) => [path, ""])), height: Height(5) } },
+    archive: { directories: store, heights: () => [{ height: 5, trees }] },
+    // Execution is ahead of the store.
+    role: { state: { height: Height(7) } },
     files: { ready: async () => true, find: () => [], ...files },
     search: new RepositorySearch(),
   });

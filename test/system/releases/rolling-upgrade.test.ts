@@ -306,6 +306,12 @@ test("a repository of 0.4.0 keeps working, and its jobs cannot damage what is ne
   assert.deepEqual(await listed(), before);
   assert.deepEqual(JSON.parse(await net.must("takedown", "ls", "-o", "json")).notices, []);
 
+  // The writer executes further updates while it checks these.
+  const jobs = ["a", "b", "c", "d", "e", "f"].map(async (name) => {
+    for (const round of [1, 2]) await old("publish", source, `busy-${name}/files/${round}`);
+  });
+  await Promise.all(jobs);
+  await writeFile(join(source, "notes"), "a text without other copies");
   await old("publish", source, "new/sub");
   await old("takedown", "new/sub/notes", "--reason", "a file beside the packages");
 });

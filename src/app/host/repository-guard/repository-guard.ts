@@ -6,6 +6,7 @@ import {
   lookup,
   MirroredSet,
   type MirrorState,
+  MissingNodeError,
   readTerms,
   releasedTreeName,
   type TakedownRecord,
@@ -32,9 +33,18 @@ export function isOutdatedClient(query: unknown): boolean {
   return !(Number(Object(query).checks) >= repositoryChecks);
 }
 
+/** A height whose directories are all in the store. */
+interface StoredTrees {
+  readonly height: number;
+  readonly trees?: Digest | undefined;
+}
+
 interface GuardDeps {
-  readonly archive: { readonly directories: DirectoryStore };
-  readonly role: { readonly state: Pick<MirrorState, "trees" | "height"> };
+  readonly archive: {
+    readonly directories: DirectoryStore;
+    heights(below: number): Iterable<StoredTrees>;
+  };
+  readonly role: { readonly state: Pick<MirrorState, "height"> };
   readonly files: Pick<FileIndex, "ready" | "find">;
   readonly search: RepositorySearch;
 }
@@ -51,14 +61,16 @@ interface Ancestor {
 /** Judges the requests of outdated clients against the newest trees. Error codes: CLIENT_TOO_OLD, BUSY. */
 export class RepositoryGuard {
   readonly #directories: DirectoryStore;
-  readonly #role: GuardDeps["role"];
+  /** Execution runs ahead of the store. */
+  readonly #newest: () => StoredTrees;
   readonly #files: GuardDeps["files"];
   readonly #search: RepositorySearch;
 
   constructor({ archive, role, files, search }: GuardDeps) {
     this.#search = search;
     this.#directories = archive.directories;
-    this.#role = role;
+    this.#newest = () =>
+      Iterator.from(archive.heights(role.state.height + 1)).find(() => true) ?? { height: 0 };
     this.#files = files;
   }
 
@@ -71,18 +83,15 @@ export class RepositoryGuard {
     const terms = embargo && readTerms(embargo);
     const isSealed = terms?.ok === true && terms.value.sealed !== undefined;
     if (embargo !== undefined && !isSealed) return undefined;
+    if (!isSealed && !(await runInSlices(mayChangeRepository(list)))) return undefined;
+    const { height, trees } = this.#newest();
     // The client tries every writer, so one that is behind must not accept what the others refuse.
-    const isBehind = this.#role.state.height < list.baseHeight;
-    if (isBehind && (isSealed || (await runInSlices(mayChangeRepository(list)))))
-      return fail(
-        "BUSY",
-        "this writer has not reached the state that the update changes; retry in a few seconds",
-      );
+    if (height < list.baseHeight) return notReady();
     const paths = Iterator.from(list.changes).map(({ path }) => `${tree}/${path}`);
-    return refusalFor(
-      await (isSealed
-        ? this.#findAny((name) => name === tree)
-        : runInSlices(this.#findManaging(paths))),
+    return judge(() =>
+      isSealed
+        ? this.#findAny(trees, (name) => name === tree)
+        : runInSlices(this.#findManaging(trees, paths)),
     );
   }
 
@@ -90,19 +99,24 @@ export class RepositoryGuard {
   async noticeRefusal(record: TakedownRecord): Promise<Result<never> | undefined> {
     if (record.lifts !== 0) return undefined;
     const isIndexed = await this.#files.ready(indexWaitMs);
+    return judge(() => this.#findCovered(record, isIndexed));
+  }
+
+  async #findCovered(record: TakedownRecord, isIndexed: boolean): Promise<string | undefined> {
+    const { trees } = this.#newest();
     const [scope, found] = [new MirroredSet(record.trees), this.#files.find(record.content)];
     if (!isIndexed || found.length >= locationsMax) {
-      const repository = await this.#findAny((tree) => scope.coverage(tree, "") !== "none");
-      if (repository !== undefined) return refusalFor(repository);
+      const repository = await this.#findAny(trees, (tree) => scope.coverage(tree, "") !== "none");
+      if (repository !== undefined) return repository;
     }
     const copies = found.filter(({ path, until }) => {
       const [tree = "", ...names] = path.split("/");
       return until === null && scope.has(tree, names.join("/"));
     });
-    const named = lookup(this.#directories, this.#role.state.trees, record.path.split("/"));
+    const named = lookup(this.#directories, trees, record.path.split("/"));
     const isCurrent = named?.kind === "file" && named.digest === record.content;
     const paths = [...(isCurrent ? [record.path] : []), ...copies.map(({ path }) => path)];
-    return refusalFor(await runInSlices(this.#findManaging(paths)));
+    return runInSlices(this.#findManaging(trees, paths));
   }
 
   #formatsOf(root: Digest): readonly FormatName[] | undefined {
@@ -112,11 +126,11 @@ export class RepositoryGuard {
   }
 
   /** Returns the first guarded repository that manages one of some `TREE/PATH`s. Of several, the innermost manages a path. */
-  *#findManaging(paths: Iterable<string>): Steps<string | undefined> {
+  *#findManaging(trees: Digest | undefined, paths: Iterable<string>): Steps<string | undefined> {
     const ancestors: Ancestor[] = [];
     for (const path of paths) {
       const names = path.split("/");
-      yield* this.#descend(ancestors, names.slice(0, -1));
+      yield* this.#descend(trees, ancestors, names.slice(0, -1));
       yield lookupWork;
       const owner = ownerOf(names, ancestors);
       if (owner !== undefined) return owner;
@@ -125,8 +139,12 @@ export class RepositoryGuard {
   }
 
   /** Makes `ancestors` the existing directories along `names`. Those shared with the last path are not looked up again. */
-  *#descend(ancestors: Ancestor[], names: readonly string[]): Steps<void> {
-    const [directories, { trees }] = [this.#directories, this.#role.state];
+  *#descend(
+    trees: Digest | undefined,
+    ancestors: Ancestor[],
+    names: readonly string[],
+  ): Steps<void> {
+    const directories = this.#directories;
     const firstOther = ancestors.findIndex(({ name }, depth) => name !== names[depth]);
     if (firstOther >= 0) ancestors.length = firstOther;
     for (const name of names.slice(ancestors.length)) {
@@ -143,10 +161,11 @@ export class RepositoryGuard {
   }
 
   /** Returns a guarded repository in one of some trees. */
-  async #findAny(selects: (tree: string) => boolean): Promise<string | undefined> {
-    for (const { name, entry } of await runInSlices(
-      this.#directories.listing(this.#role.state.trees),
-    )) {
+  async #findAny(
+    trees: Digest | undefined,
+    selects: (tree: string) => boolean,
+  ): Promise<string | undefined> {
+    for (const { name, entry } of await runInSlices(this.#directories.listing(trees))) {
       if (entry.kind !== "directory" || !isPlainTreeName(name) || !selects(name)) continue;
       const path = await this.#search.find(this.#directories, entry.root);
       if (path !== undefined) return name + path;
@@ -176,6 +195,20 @@ function* mayChangeRepository({ changes }: ChangeList): Steps<boolean> {
     if (mayBeManaged(path)) return true;
   }
   return false;
+}
+
+const notReady = (): Result<never> =>
+  fail(
+    "BUSY",
+    "this writer does not have the state that the request concerns; retry in a few seconds",
+  );
+
+/** A garbage collection may remove the directories of a height during a search. */
+function judge(search: () => Promise<string | undefined>): Promise<Result<never> | undefined> {
+  return search().then(refusalFor, (error: unknown) => {
+    if (error instanceof MissingNodeError) return notReady();
+    throw error;
+  });
 }
 
 function refusalFor(repository: string | undefined): Result<never> | undefined {
