@@ -252,6 +252,24 @@ describe(page.path, { concurrency: false }, () => {
       await failureOf(shell(adoption), 1, /no valid signature/);
     });
 
+    test("is not adopted with a secret key behind many public ones, or to leave another index unsigned", async () => {
+      const keys = `for i in $(seq 80); do cat archive/GPG-KEY-acme; done; gpg -a --export-secret-keys ${keyName}`;
+      const leaking = `cp -a archive leaking; (${keys}) > leaking/backup.asc; smalti repo adopt leaking no`;
+      assert.match(
+        (await shell(`${signing}; ${leaking}`)).stderr,
+        /backup.asc" contains an OpenPGP private key/,
+      );
+      await put(at("both.rpm"), await rpmOf(at("build"), "both"));
+      await run(
+        signing,
+        "smalti repo adopt archive both",
+        `smalti add both ${at("both.rpm")}`,
+        "smalti key create both; smalti key sign both 'both/dists/*/Release'",
+      );
+      const retiring = `${signing}; smalti repo adopt archive both --no-gpg-key`;
+      await failureOf(shell(retiring), 1, /nothing would sign repodata/);
+    });
+
     test("remembers a removed suite, and the bytes of its versions", async () => {
       await run(signing, "smalti repo adopt archive gone", "smalti rm gone/dists/trixie");
       const headers = { accept: "text/html" };

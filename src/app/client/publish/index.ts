@@ -21,6 +21,7 @@ export {
   publishEmbargoed,
   withdrawEmbargo,
 } from "./embargo.ts";
+export { foreignKeyIn } from "./foreign-keys.ts";
 export { indexDirectory } from "./index-directory.ts";
 export {
   compareListed,

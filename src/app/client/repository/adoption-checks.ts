@@ -5,6 +5,7 @@ import { createReadStream } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { CodedError, codeOf } from "../../../core/base/index.ts";
 import type { Control } from "../../shared/packages/index.ts";
+import { foreignKeyIn } from "../publish/index.ts";
 import type { PackageContent } from "./repository-edit.ts";
 
 /** By the length of a hash in hexadecimal. */
@@ -88,8 +89,19 @@ export async function isClientFile(name: string, file: string): Promise<boolean>
   });
   if (!found?.isFile() || found.size > clientFileBytesMax) return false;
   const bytes = await (isNamed ? readFile(file) : readFile(file).catch(() => Buffer.alloc(0)));
+  if (!looksLikeClientFile(name, bytes)) return false;
+  // An update searches only small files for secrets, and here the user has not chosen the file.
+  const secret = foreignKeyIn(bytes);
+  if (secret === undefined) return true;
+  throw new CodedError(
+    "KEY_UNSAFE",
+    `cannot adopt this archive: ${JSON.stringify(name)} contains ${secret}; nothing was changed. Move it out of the archive, and revoke the key if that directory was ever served`,
+  );
+}
+
+function looksLikeClientFile(name: string, bytes: Buffer): boolean {
   if (settingsName.test(name))
     return !/:\/\/[^/\s]+@|:\/\/\S*\?|^[^#\n]*pass(word|wd)?\s*[=:]/im.test(bytes.toString());
   const armourAt = bytes.indexOf("-----BEGIN PGP PUBLIC KEY BLOCK-----");
-  return isNamed ? publicKeyTags.includes(bytes[0]) || armourAt >= 0 : armourAt === 0;
+  return keyName.test(name) ? publicKeyTags.includes(bytes[0]) || armourAt >= 0 : armourAt === 0;
 }

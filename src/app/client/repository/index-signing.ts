@@ -2,7 +2,7 @@
 
 import { CodedError, shellQuote } from "../../../core/base/index.ts";
 import { isCovered, type KeyRule, signingRules } from "../../../core/mirror/index.ts";
-import type { RepositoryDraft } from "../../shared/packages/index.ts";
+import { type RepositoryDraft, readSuites } from "../../shared/packages/index.ts";
 import { signedPatterns } from "../../shared/repository-layout/index.ts";
 import type { Remote } from "../changes/index.ts";
 import { certifiedPolicy } from "../publish/index.ts";
@@ -86,6 +86,14 @@ export async function signLocally(
         await signText(text, key, "--clearsign"),
       );
   }
+}
+
+/** Returns the paths of the files of a repository that clients expect to be signed. */
+export async function signedIndices(state: RepositoryFiles): Promise<readonly string[]> {
+  const releases = [...(await readSuites(state)).keys()].map((name) => `dists/${name}/Release`);
+  return (await state.entry("repodata/repomd.xml"))
+    ? [...releases, "repodata/repomd.xml"]
+    : releases;
 }
 
 /** Returns those of some new indices that nothing will sign. */

@@ -23,7 +23,7 @@ import {
 } from "../../shared/repository-layout/index.ts";
 import type { Remote } from "../changes/index.ts";
 import { compareTrees } from "../publish/index.ts";
-import { areSignaturesReplaced, findUnsigned } from "./index-signing.ts";
+import { areSignaturesReplaced, findUnsigned, signedIndices } from "./index-signing.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import type { RepositoryFiles } from "./repository-files.ts";
 import { readSettings } from "./settings.ts";
@@ -107,13 +107,6 @@ async function hasLostSigner(
     return false;
   const present = { files: edit.files, settings: await readSettings(edit) };
   return (await findUnsigned(await signedIndices(old), present, remote)).length > 0;
-}
-
-async function signedIndices(state: RepositoryFiles): Promise<readonly string[]> {
-  const releases = [...(await readSuites(state)).keys()].map((name) => `dists/${name}/Release`);
-  return (await state.entry("repodata/repomd.xml"))
-    ? [...releases, "repodata/repomd.xml"]
-    : releases;
 }
 
 /** The settings and the key that they name return together, unless that key has been retired or replaced since. */

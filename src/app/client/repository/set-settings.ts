@@ -19,7 +19,7 @@ import {
 import type { Compare, Remote, Warn } from "../changes/index.ts";
 import { compareGuardedEdit } from "./compare-edit.ts";
 import { exportKey, secretFingerprint, signingSubkey } from "./gnupg.ts";
-import { findUnsigned, signingAdvice } from "./index-signing.ts";
+import { findUnsigned, signedIndices, signingAdvice } from "./index-signing.ts";
 import type { RepositoryEdit } from "./repository-edit.ts";
 import { encodeSettings, readSettings } from "./settings.ts";
 
@@ -94,12 +94,15 @@ export async function applySettings(
     );
 }
 
-/** Throws UNSIGNABLE if the indices at some paths would lose their only signature. */
+/** The gate for doing without a GnuPG key. Throws UNSIGNABLE if an index of the repository, or one of `more`, would lose its only signature. */
 export async function refuseUnsigned(
-  paths: readonly string[],
+  more: readonly string[],
   edit: RepositoryEdit,
   remote: Remote,
 ): Promise<void> {
+  const hasKey = (await readSettings(edit)).gpgKey !== undefined;
+  const paths = [...(hasKey ? await signedIndices(edit.files) : []), ...more];
+  if (paths.length === 0) return;
   const [unsigned] = await findUnsigned(paths, { files: edit.files, settings: {} }, remote);
   if (unsigned !== undefined)
     throw new CodedError(
@@ -111,10 +114,7 @@ export async function refuseUnsigned(
 /** Changes the settings of the repository in a directory of a tree. */
 export function compareSettings(directory: string, change: SettingsChange): Compare {
   return compareGuardedEdit(directory, async (edit, remote) => {
-    if (change.gpgKey === false && (await readSettings(edit)).gpgKey !== undefined) {
-      const releases = [...(await readSuites(edit)).keys()].map((name) => `dists/${name}/Release`);
-      await refuseUnsigned([...releases, ...(await rpmFormat.allIndices(edit))], edit, remote);
-    }
+    if (change.gpgKey === false) await refuseUnsigned([], edit, remote);
     await applySettings(edit, change, remote.warn);
     return undefined;
   });
