@@ -68,12 +68,13 @@ test("a list is refused exactly if a guarded repository is the innermost that ma
     const tree = pick(["t", stagingTreeName("t", "0000000")]);
     const refusal = await guard.updateRefusal({}, listOf(paths, { tree }));
     const isManaged = paths.some((path) => {
-      const [[at, owner] = ["", undefined]] = [...repositories]
+      const [[, owner] = ["", undefined]] = [...repositories]
         .filter(
-          ([one]) => path.startsWith(one) && isManagedPath(path.slice(one.length), formatNames),
+          ([one, { format }]) =>
+            path.startsWith(one) && isManagedPath(path.slice(one.length), [format]),
         )
         .sort(([a], [b]) => b.length - a.length);
-      return owner?.isGuarded && isManagedPath(path.slice(at.length), [owner.format]);
+      return owner?.isGuarded;
     });
     assert.equal(refusal !== undefined, isManaged, JSON.stringify([[...repositories], paths]));
     refusals += Number(isManaged);

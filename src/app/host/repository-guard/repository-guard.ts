@@ -174,17 +174,15 @@ export class RepositoryGuard {
   }
 }
 
-/** Returns the guarded repository that manages a path, if the innermost one that could is such. */
+/** Returns the innermost repository that manages a path, if it is guarded. */
 function ownerOf(names: readonly string[], ancestors: readonly Ancestor[]): string | undefined {
   for (let depth = ancestors.length - 1, tried = 0; depth >= 0 && tried < nestingMax; depth--) {
     const { formats, isGuarded: isLocked } = ancestors[depth] ?? {};
     if (formats === undefined) continue;
     tried++;
     const path = names.slice(depth + 1).join("/");
-    if (isManagedPath(path, formatNames))
-      return isLocked && isManagedPath(path, formats)
-        ? names.slice(0, depth + 1).join("/")
-        : undefined;
+    if (isManagedPath(path, formats))
+      return isLocked ? names.slice(0, depth + 1).join("/") : undefined;
   }
   return undefined;
 }
