@@ -205,6 +205,8 @@ describe(page.path, { concurrency: false }, () => {
     await put(join(home, "old/passphrase.key"), "secret");
     await put(join(home, "old/own.list"), "deb https://user:secret@example.org stable main");
     const [adopt, table] = ["smalti repo adopt old exact", "old/dists/stable/main/binary-amd64"];
+    await run("reprepro -b old export", "reprepro -b old -A amd64 includedeb stable 1.0.deb");
+    await failureOf(shell(adopt), 1, /binary-arm64\/Packages lists another one, or none/);
     await run(
       "reprepro -b old includedeb stable 1.0.deb",
       `cp ${table}/Packages stale`,

@@ -199,6 +199,8 @@ class ArchiveReader {
       hashesIn(release, `${place.component}/${table}${suffix}`),
     );
     this.indices.add(`${path}.gz`);
+    const component = `dists/${place.suite}/${place.component}`;
+    if (table.endsWith("Packages")) this.#shared.note(component, table, []);
     for (const stanza of (await readIndex([file]))
       .split(/\n{2,}/)
       .filter((one) => one.trim() !== ""))
@@ -207,7 +209,7 @@ class ArchiveReader {
         if (table.endsWith("Sources")) await this.#readSource(control, place);
         else {
           await this.#readBinary(control, place);
-          this.#shared.note(`dists/${place.suite}/${place.component}`, table, control);
+          this.#shared.note(component, table, [control]);
         }
       } catch (error) {
         if (!hasCode(error, "BAD_PACKAGE")) throw error;

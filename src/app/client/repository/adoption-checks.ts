@@ -43,30 +43,31 @@ export function hashesIn(lines: string, name: string): readonly string[] {
 
 /** Finds a version for all architectures that an archive offers to only some. smalti would offer it to all. */
 export class SharedVersions {
-  /** By component and name, then by table: the versions, and whether each is for all. Bound: the entries of the archive. */
-  readonly #offers = new Map<string, Map<string, Map<string, boolean>>>();
+  /** By component and kind: its tables. Bound: the indices of the archive. */
+  readonly #tables = new Map<string, Set<string>>();
+  /** By version: its component and kind, and the tables that offer it. Bound: the entries of the archive. */
+  readonly #shared = new Map<string, { readonly group: string; readonly tables: Set<string> }>();
 
-  /** `component` is the directory of the table's component. */
-  note(component: string, table: string, control: Control): void {
+  /** Notes a table, and some of its entries. `component` is the directory of the table's component. */
+  note(component: string, table: string, entries: readonly Control[]): void {
     if (table.includes("binary-all/")) return;
-    const [name, version = "", architecture] = ["package", "version", "architecture"].map(
-      (key) => control.get(key)?.value,
-    );
-    const kind = table.startsWith("binary-") ? "" : " (udeb)";
-    this.#offers
-      .getOrInsertComputed(`${name}${kind} in ${component}`, () => new Map())
-      .getOrInsertComputed(table, () => new Map())
-      .set(version, architecture === "all");
+    const group = `${component}${table.startsWith("binary-") ? "" : " (udeb)"}`;
+    this.#tables.getOrInsertComputed(group, () => new Set()).add(table);
+    for (const control of entries.filter((one) => one.get("architecture")?.value === "all")) {
+      const version = `version ${control.get("version")?.value} of ${control.get("package")?.value} in ${group}`;
+      this.#shared
+        .getOrInsertComputed(version, () => ({ group, tables: new Set() }))
+        .tables.add(table);
+    }
   }
 
   /** Describes the first such version. */
   findUneven(): string | undefined {
-    for (const [name, tables] of this.#offers)
-      for (const [version, isShared] of tables.values().flatMap((one) => one.entries())) {
-        const [lacking] = tables.entries().find(([, one]) => !one.has(version)) ?? [];
-        if (isShared && lacking !== undefined)
-          return `version ${version} of ${name} is for all architectures, but ${lacking} lists another one`;
-      }
+    for (const [version, { group, tables }] of this.#shared) {
+      const [lacking] = this.#tables.get(group)?.difference(tables) ?? [];
+      if (lacking !== undefined)
+        return `${version} is for all architectures, but ${lacking} lists another one, or none`;
+    }
     return undefined;
   }
 }

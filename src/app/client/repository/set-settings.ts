@@ -49,6 +49,9 @@ export async function chooseGpgKey(edit: RepositoryEdit, key: string | false): P
 
 /** Those files may also have the key of the packages, so they lose none. */
 async function addToKeyFiles(edit: RepositoryEdit, gpgKey: string): Promise<void> {
+  edit.warn(
+    `warning: clients refuse the indices until they have the key ${gpgKey}; add it to your keyring package, and to the key files that you publish`,
+  );
   for (const path of adoptedKeyPaths) {
     const keys = await edit.read(path);
     if (keys?.includes("-----BEGIN PGP"))
