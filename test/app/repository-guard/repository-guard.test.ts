@@ -17,9 +17,13 @@ import { stagingTreeName, type TakedownRecord } from "../../../src/core/mirror/i
 import { treesInMemory } from "../../support/trees-in-memory.ts";
 
 test("only a client that names its checks is up to date", () => {
-  const { searchParams } = new URL(uploadEndpoint.url({ check: 1 }), "http://host");
-  const queries = [Object.fromEntries(searchParams), { checks: "2" }, {}, { checks: "x" }];
-  assert.deepEqual(queries.map(isOutdatedClient), [false, false, true, true]);
+  const requests = [
+    uploadEndpoint.headers ?? {},
+    { "smalti-checks": "2" },
+    {},
+    { "smalti-checks": "x" },
+  ];
+  assert.deepEqual(requests.map(isOutdatedClient), [false, false, true, true]);
 });
 
 type Deps = ConstructorParameters<typeof RepositoryGuard>[0];

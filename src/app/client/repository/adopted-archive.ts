@@ -292,7 +292,7 @@ class ArchiveReader {
     const [path = ""] = locationsIn(entry).map(posix.normalize);
     if (/<location [^>]*xml:base=/.test(entry))
       throw refusal(
-        `${JSON.stringify(path)} has an xml:base; run createrepo_c without --baseurl on a directory that has the packages`,
+        `${JSON.stringify(path)} has an xml:base; run createrepo_c without a base URL, on a directory that has the packages`,
       );
     const content = await this.#listed(path, [checksumIn(entry)]);
     const found = await inspectPackage(

@@ -1,4 +1,4 @@
-import { CodedError, shellQuote } from "../../../core/base/index.ts";
+import { CodedError } from "../../../core/base/index.ts";
 import {
   aptFormat,
   aptPlaceOf,
@@ -77,7 +77,7 @@ async function withoutRemovedSuites(
       removed.push(name);
   if (removed.length === 0) return archive;
   edit.warn(
-    `note: skipped the suites that had been removed here: ${removed.join(", ")}; to restore one, use: smalti rollback`,
+    `note: skipped the suites that had been removed here: ${removed.join(", ")}; to restore one, use: smalti rollback TREE HEIGHT`,
   );
   const isKept = (index: string): boolean =>
     !removed.some((name) => index.startsWith(`dists/${name}/`));
@@ -119,14 +119,13 @@ async function dropBelow(directory: string, edit: RepositoryEdit): Promise<void>
 function refuseOtherFields(
   name: string,
   { here, there }: Readonly<Record<"here" | "there", Suite>>,
-  edit: RepositoryEdit,
 ): void {
   for (const field of ["Origin", "Label"]) {
     const [own, other] = [here.fields.get(field) ?? "", there.fields.get(field) ?? ""];
     if (own === other) continue;
     throw new CodedError(
       "USAGE",
-      `the ${field} of ${name} is ${JSON.stringify(own)} here, and ${JSON.stringify(other)} in the archive; nothing was changed. Change it in the archive, or run: smalti repo set ${shellQuote(edit.files.address)} --${field.toLowerCase()} ${shellQuote(other)}`,
+      `the ${field} of ${name} is ${JSON.stringify(own)} here, and ${JSON.stringify(other)} in the archive; nothing was changed. Change it in the archive, or here; see: smalti repo set --help`,
     );
   }
 }
@@ -139,7 +138,7 @@ async function adoptSuites(
   for (const [name, suite] of suites) {
     const text = (await edit.read(`dists/${name}/Release`))?.toString() ?? "";
     const published = parseRelease(text);
-    if (isOwnRelease(text)) refuseOtherFields(name, { here: published, there: suite }, edit);
+    if (isOwnRelease(text)) refuseOtherFields(name, { here: published, there: suite });
     else await dropBelow(`dists/${name}`, edit);
     const files = isOwnRelease(text) ? published.files : suite.files;
     replaced.set(name, { ...suite, files, dateS: Math.max(suite.dateS, published.dateS) });

@@ -63,7 +63,7 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
     openUpdateEndpoint.route,
     recordOptions,
     withUploads(async ({ uploads }, request, reply) => {
-      const isOutdated = isOutdatedClient(request.query);
+      const isOutdated = isOutdatedClient(request.headers);
       const opened = await uploads.open(bodyOf(request), { isOutdated });
       const writer = current().prefetch.name;
       return sendResult(reply, opened.ok ? ok({ ...opened.value, writer }) : opened);
@@ -116,7 +116,7 @@ function streamRoutes(
     withUploads(async ({ uploads }, request, reply) => {
       const stream = new BlobStreamReader(request.raw);
       const isCheckWanted = (request.query as { check?: unknown }).check === "1";
-      const isOutdated = isOutdatedClient(request.query);
+      const isOutdated = isOutdatedClient(request.headers);
       const deps = { ...current(), uploads, isCheckWanted, isOutdated };
       const result = await receiveUpload(stream, deps);
       void stream.discard();

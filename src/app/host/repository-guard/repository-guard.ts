@@ -28,9 +28,11 @@ import { isGuarded, lookupWork, type RepositorySearch } from "./repository-searc
 const nestingMax = 3;
 /** Milliseconds that a notice waits for the index of files. A client tries another writer after five seconds. */
 const indexWaitMs = 3000;
-/** Whether a request, by its parsed query, comes from a client that does not check its changes to repositories. */
-export function isOutdatedClient(query: unknown): boolean {
-  return !(Number(Object(query).checks) >= repositoryChecks);
+/** Whether a request comes from a client that does not check its changes to repositories. */
+export function isOutdatedClient(headers: Readonly<Record<string, unknown>>): boolean {
+  return Object.entries(repositoryChecks).some(
+    ([name, least]) => !(Number(headers[name]) >= Number(least)),
+  );
 }
 
 /** A height whose directories are all in the store. */
@@ -213,6 +215,6 @@ function refusalFor(repository: string | undefined): Result<never> | undefined {
   if (repository === undefined) return undefined;
   return fail(
     "CLIENT_TOO_OLD",
-    `this release of smalti could damage the package repository ${JSON.stringify(repository.slice(0, 200))}; nothing was changed. Run the command with smalti 0.5.0 or later`,
+    `this release could damage the package repository ${JSON.stringify(repository.slice(0, 200))}; nothing was changed. Run the command with smalti 0.5.0 or later`,
   );
 }

@@ -87,7 +87,7 @@ export function noticeRoutes(server: FastifyInstance, current: () => NoticeIntak
     takedownEndpoint.route,
     { bodyLimit: limits.messageBytesMax },
     async (request, reply) => {
-      const isOutdated = isOutdatedClient(request.query);
+      const isOutdated = isOutdatedClient(request.headers);
       const submit = (): ReturnType<NoticeIntake["submit"]> =>
         current().submit(bodyOf(request), { isOutdated });
       return sendResult(

@@ -16,6 +16,8 @@ export interface Route<Params> {
   url(params: Params): string;
   /** Media type of the request's body. Default: `application/octet-stream`. */
   readonly requestType?: string;
+  /** Further fields of every request with a body. */
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** A route whose reply clients read whole, and then parse. */
@@ -81,7 +83,7 @@ export function urlAt<Params>(
 }
 
 function requestOptions(
-  { method, isIdempotent, requestType = "application/octet-stream" }: Route<never>,
+  { method, isIdempotent, headers, requestType = "application/octet-stream" }: Route<never>,
   options: RequestOptions,
 ): RequestOptions {
   if (options.body === undefined) return { method, isIdempotent, ...options };
@@ -89,7 +91,7 @@ function requestOptions(
     method,
     isIdempotent,
     ...options,
-    headers: { "content-type": requestType, ...options.headers },
+    headers: { "content-type": requestType, ...headers, ...options.headers },
   };
 }
 

@@ -19,8 +19,8 @@ import type { HeadProof } from "./state.ts";
 
 const updatePath = (id: string): string => `/.smalti/v1/updates/${encodeURIComponent(id)}`;
 
-/** The value of `checks` in the query of an update or a notice: the client keeps the indices of repositories right. */
-export const repositoryChecks = 1;
+/** With this header of an update or a notice, a client says that it keeps the indices of repositories right. */
+export const repositoryChecks = { "smalti-checks": "1" } as const;
 
 /**
  * Takes a signed update, and starts or resumes its upload. Returns its `id`, the `state` of the upload, such as
@@ -33,7 +33,8 @@ export const openUpdateEndpoint: Endpoint<
   method: "POST",
   isIdempotent: true,
   route: "/.smalti/v1/updates",
-  url: () => `/.smalti/v1/updates?checks=${repositoryChecks}`,
+  url: () => "/.smalti/v1/updates",
+  headers: repositoryChecks,
   replyBytesMax: jsonBytesMax,
   parse: (body) =>
     mapObject(body, ({ state, writer }) => ({ state: textIn(state), writer: textIn(writer) })),

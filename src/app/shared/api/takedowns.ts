@@ -12,7 +12,8 @@ export const takedownEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",
   isIdempotent: true,
   route: "/.smalti/v1/takedowns",
-  url: () => `/.smalti/v1/takedowns?checks=${repositoryChecks}`,
+  url: () => "/.smalti/v1/takedowns",
+  headers: repositoryChecks,
   replyBytesMax: jsonBytesMax,
   parse: parseObject,
 };
