@@ -103,7 +103,7 @@ function dial(url: URL): Socket {
 const endToEnd = (headers: IncomingHttpHeaders): IncomingHttpHeaders =>
   Object.fromEntries(
     Object.entries(headers).filter(
-      ([name]) => !/^(connection|keep-alive|proxy-.*|te|trailer|upgrade|expect)$/.test(name),
+      ([name]) => !/^(connection|keep-alive|proxy-.*|trailer|upgrade|expect)$/.test(name),
     ),
   );
 
