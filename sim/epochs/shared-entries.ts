@@ -5,6 +5,7 @@ import {
   replicatedSpaces,
   selectedEntries,
   stateKeys,
+  timeResets,
 } from "../../src/core/mirror/index.ts";
 import type { StateStore } from "../../src/io/ports/index.ts";
 
@@ -14,9 +15,13 @@ export function sharedImage(store: StateStore): string {
   const stored = replicatedSpaces.flatMap((space) => [
     ...store.range({ start: `${space}/`, end: `${space}0` }),
   ]);
+  const resets = timeResets((key) => store.get(key)).length;
   const entries =
     state !== undefined && hasRule("snapshotsWithoutHistory", state)
-      ? [...stored.filter((entry) => isAlwaysHeld(entry, state)), ...selectedEntries(store, state)]
+      ? [
+          ...stored.filter((entry) => isAlwaysHeld(entry, state, resets)),
+          ...selectedEntries(store, state),
+        ]
       : stored;
   const all = [
     ...entries,

@@ -1,19 +1,40 @@
 import type { Command } from "commander";
-import { checkNetwork } from "../../app/client/health/index.ts";
-import type { HealthFinding, HealthVerdict } from "../../app/shared/health/index.ts";
+import {
+  checkNetwork,
+  checkStaticMirror,
+  type MirrorLag,
+  type NetworkReport,
+  staticHead,
+} from "../../app/client/check/index.ts";
+import { parseLink } from "../../app/client/links/index.ts";
+import {
+  type EpochTrust,
+  formatAge,
+  internalsOf,
+  type MirrorClient,
+} from "../../app/client/verify/index.ts";
+import {
+  findLocalHosts,
+  homeFindings,
+  keyFindings,
+  serveFindings,
+} from "../../app/host/inspection/index.ts";
+import type { HealthVerdict } from "../../app/shared/health/index.ts";
 import { bySeverity, healthVerdict } from "../../app/shared/health/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   advanceTrust,
   type CommonOptions,
+  homeDirectory,
   openClient,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { homeFindings, hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
+import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
 import { printJson, printLine } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
+import { trustLink } from "../trees/link-trust.ts";
 import { natural } from "../trees/reading.ts";
 
 /** `smalti check`: checks the current health of the whole network. */
@@ -22,7 +43,11 @@ export function checkCommand(program: Command): void {
     withTrust(
       program
         .command("check")
-        .description("probe the network's health: what is wrong, and what to do"),
+        .description("probe the network's health: what is wrong, and what to do")
+        .argument(
+          "[link]",
+          "download link of a host, or of a static mirror, which is then checked alone",
+        ),
     ),
   )
     .option("--sample <n>", "number of random files to check for a quorum of copies", natural, 20)
@@ -35,19 +60,57 @@ interface CheckFlags extends CommonOptions {
   readonly strict?: boolean;
 }
 
-async function check(options: CheckFlags): Promise<void> {
-  const { trust, client } = await openClient(options, (known) => advanceTrust(known, options));
-  const others = await hostsToShow(options, trust);
-  const {
-    height,
-    silent,
-    findings: found,
-  } = await checkNetwork({ trust, client, others, sample: options.sample });
-  const findings = await withPrivateFindings(
-    bySeverity([...found, ...(await homeFindings(options))]),
-    options,
-    trust,
+/** Checks a static mirror alone: its users need not reach the writers. */
+async function checkMirror(
+  url: string,
+  { trust, client }: { readonly trust: EpochTrust; readonly client: MirrorClient },
+): Promise<NetworkReport | undefined> {
+  const mirror = await staticHead(trust, url);
+  if (mirror === undefined) return undefined;
+  const { lag, findings } = await checkStaticMirror(
+    mirror,
+    { trust, client, head: await internalsOf(client).heads.latest() },
+    { isVital: true },
   );
+  return { height: lag.height, silent: [], mirrors: [lag], findings: bySeverity(findings) };
+}
+
+async function checkAll(
+  options: CheckFlags,
+  { trust, client }: { readonly trust: EpochTrust; readonly client: MirrorClient },
+): Promise<NetworkReport> {
+  const home = homeDirectory(options);
+  const subject = options.linked?.mirror;
+  const isHomeOfNetwork = subject === undefined && options.genesis === undefined;
+  const locals = subject === undefined ? await findLocalHosts(home) : [];
+  const published = (options.from ? [] : locals).flatMap(({ publicUrl = [], config }) =>
+    [publicUrl, config.http.static_mirrors.map((url) => url.replace(/\/+$/, ""))].flat(),
+  );
+  const shown = subject === undefined ? await hostsToShow(options, trust) : [subject];
+  const isSole = trust.network.writers.length === 1;
+  const report = await checkNetwork({
+    trust,
+    client,
+    others: [...shown, ...published],
+    subject,
+    locals,
+    keyFindings: async (policy) => (isHomeOfNetwork ? keyFindings(home, { policy, isSole }) : []),
+    sample: options.sample,
+  });
+  if (subject !== undefined) return report;
+  const own = await Promise.all([homeFindings(home), ...locals.map(serveFindings)]);
+  const findings = bySeverity([...report.findings, ...own.flat()]);
+  return { ...report, findings: await withPrivateFindings(findings, options, trust) };
+}
+
+async function check(link: string | undefined, flags: CheckFlags): Promise<void> {
+  const linked = link === undefined ? undefined : await trustLink(parseLink(link), flags);
+  const options = { ...flags, ...(linked && { linked }) };
+  const session = await openClient(options, (known) => advanceTrust(known, options));
+  const { trust } = session;
+  const ofMirror = linked && (await checkMirror(linked.mirror, session));
+  const report = ofMirror ?? (await checkAll(options, session));
+  const { height, silent, mirrors, findings } = report;
   const verdict = healthVerdict(findings);
   const ok = options.strict === true ? verdict === "healthy" : verdict !== "failing";
   if (options.output === "json") {
@@ -57,10 +120,11 @@ async function check(options: CheckFlags): Promise<void> {
       verdict,
       height,
       silent,
+      mirrors,
       problems,
       notes: findings.filter((one) => !problems.includes(one)),
     });
-  } else printReport(verdict, height, findings);
+  } else printReport(verdict, report, { isMirror: ofMirror !== undefined });
   if (ok) return;
   const { writers, faults } = trust.network;
   if (silent.length === writers.length)
@@ -78,20 +142,27 @@ async function check(options: CheckFlags): Promise<void> {
 
 function printReport(
   verdict: HealthVerdict,
-  height: number,
-  findings: readonly HealthFinding[],
+  { height, mirrors, findings }: NetworkReport,
+  { isMirror }: { readonly isMirror: boolean },
 ): void {
+  const serves = `${isMirror ? "the mirror" : "a quorum"} serves height ${height}`;
   const headlines = {
-    healthy: `${pc.green("healthy")}: a quorum serves height ${height}, ordering works, and no update is stuck`,
+    healthy: `${pc.green("healthy")}: ${serves}${isMirror ? "" : ", ordering works, and no update is stuck"}`,
     unknown: `${pc.yellow("not fully checked")}: no fault was found at height ${height}`,
-    degraded: `${pc.yellow("degraded")}: a quorum serves height ${height}, but something needs attention`,
-    failing: `${pc.red("failing")}: updates cannot be published, or data is at risk`,
+    degraded: `${pc.yellow("degraded")}: ${serves}, but something needs attention`,
+    failing: `${pc.red("failing")}: downloads fail, updates cannot be published, or data is at risk`,
   };
   printLine(headlines[verdict]);
+  for (const lag of mirrors) printLine(lagText(lag));
   for (const finding of findings) printLine(findingText(finding));
-  printLine(
-    pc.dim(
-      "not checked: uploads through a proxy, backups on other machines, unlisted readers, and the content of readers (see: smalti audit URL)",
-    ),
-  );
+  const unchecked = isMirror ? "the hosts" : "backups on other machines, unlisted readers";
+  printLine(pc.dim(`not checked: ${unchecked}, and most files (see: smalti audit URL)`));
+}
+
+function lagText({ url, height, newest, behindS, confirmedS }: MirrorLag): string {
+  const lag =
+    height < newest
+      ? `${newest - height} behind, for ${formatAge(behindS)}`
+      : "the newest that a server proves";
+  return `static mirror ${url}: height ${height}, ${lag}; confirmed ${formatAge(confirmedS)} ago`;
 }

@@ -60,6 +60,10 @@ async function collect(
       ["missing from kept heights", `${missing}${isDry ? "" : `, ${fetched} fetched`}`],
     ],
   );
+  if (removed === 0 && retain.heights === "all")
+    printLine(
+      'every height is kept; to free the space of old versions, set [retain] heights = "1" or another number, restart the host, and run this again',
+    );
   if (missing > fetched && !isDry)
     printLine(
       pc.yellow("no other host could supply the remaining missing content; try again later"),

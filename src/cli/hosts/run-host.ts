@@ -1,5 +1,7 @@
 import { loadConfig } from "../../app/host/config/index.ts";
+import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
 import type { HostPorts, RunningNode } from "../../app/host/node/index.ts";
+import { hasCode } from "../../core/base/index.ts";
 import { exitCodeOf, printStderr, surviveOutputErrors } from "../lib/output.ts";
 import { surviveHangup } from "./hangup.ts";
 import { tuneHeapGrowth } from "./heap-growth.ts";
@@ -23,7 +25,10 @@ export async function runHost(home: string, task: Task = async () => undefined):
   });
   try {
     await runUntil(stop, home, task);
+    await clearLastFailure(home);
   } catch (error) {
+    // That concerns another process, which runs.
+    if (!hasCode(error, "IDENTITY_IN_USE")) await recordLastFailure(home, error);
     const { reportFailure } = await import("../failure.ts");
     await whenLogIdle();
     process.exitCode = await reportFailure(error);
@@ -44,6 +49,7 @@ async function runUntil(stop: Promise<undefined>, home: string, task: Task): Pro
   tuneHeapGrowth();
   do {
     const node = await startNodeWithPorts(home, (await faultyPorts(home)) ?? defaultPorts);
+    await clearLastFailure(home);
     running ??= task(node).then(() => stop);
     failure = await Promise.race([stop, node.failed, running]).catch(async (error: unknown) => {
       await node.stop();
@@ -60,6 +66,7 @@ async function runUntil(stop: Promise<undefined>, home: string, task: Task): Pro
     printStderr(`smalti: ${failure.message}`);
     if (failure instanceof SplitReachedError) await node.stop();
   } while (failure instanceof SplitReachedError);
+  await recordLastFailure(home, failure);
   process.exit(exitCodeOf(failure));
 }
 

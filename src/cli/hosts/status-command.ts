@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { fetchListedMirrors, observeHosts, stateFindings } from "../../app/client/health/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
+import { homeFindings } from "../../app/host/inspection/index.ts";
 import {
   call,
   type HostStatus,
@@ -14,8 +15,14 @@ import { bySeverity } from "../../app/shared/health/index.ts";
 import { messageOf } from "../../core/base/index.ts";
 import type { FaultBudget } from "../../core/consensus/index.ts";
 import { pc } from "../lib/colours.ts";
-import { type CommonOptions, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
-import { homeFindings, hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
+import {
+  type CommonOptions,
+  homeDirectory,
+  secondsFlag,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
 import { protocolLines, targetVersion } from "../lib/protocol-text.ts";
@@ -101,7 +108,10 @@ async function knownFindings(
   readonly all: readonly HealthFinding[];
   of(server: string): readonly HealthFinding[];
 }> {
-  const [listed, homes] = await Promise.all([fetchListedMirrors(trust), homeFindings(options)]);
+  const [listed, homes] = await Promise.all([
+    fetchListedMirrors(trust),
+    homeFindings(homeDirectory(options)),
+  ]);
   const hosts = await observeHosts(trust, { others: [...others, ...listed.urls], mode: "known" });
   const state = await stateFindings(trust, hosts.servers, { isPatient: false });
   const all = (

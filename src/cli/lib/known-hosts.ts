@@ -1,9 +1,5 @@
-import { existsSync } from "node:fs";
-import { readdir } from "node:fs/promises";
-import { join } from "node:path";
-import type { Config } from "../../app/host/config/index.ts";
-import { homeOf, loadConfig } from "../../app/host/config/index.ts";
-import { call, privateHealthEndpoint, statusEndpoint } from "../../app/shared/api/index.ts";
+import { findLocalHosts, type InspectedHost } from "../../app/host/inspection/index.ts";
+import { privateHealthEndpoint } from "../../app/shared/api/index.ts";
 import type { HealthFinding } from "../../app/shared/health/index.ts";
 import {
   bySeverity,
@@ -12,9 +8,7 @@ import {
   observation,
   symptomFinding,
 } from "../../app/shared/health/index.ts";
-import { hasCode } from "../../core/base/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { loadKeyFile } from "../../io/files/index.ts";
 import { callAdminPort } from "./admin-port.ts";
 import type { CommonOptions } from "./context.ts";
 import { homeDirectory, selectServers } from "./context.ts";
@@ -29,33 +23,16 @@ export async function hostsToShow(
 ): Promise<readonly string[]> {
   const servers = selectServers(options, trust);
   if (options.from !== undefined) return servers;
-  const own = await ownServer(homeDirectory(options), trust);
-  return [...new Set([...own, ...servers, ...(await hostsBelow(options))])];
+  const locals = await findLocalHosts(homeDirectory(options));
+  const urlsOf = (isOwn: boolean): readonly string[] =>
+    locals.filter((host) => host.isOwn === isOwn).map((host) => urlOf(host, trust));
+  return [...new Set([...urlsOf(true), ...servers, ...urlsOf(false)])];
 }
 
-/**
- * The URL of this home directory's host; empty if there is none. A writer gets its URL from the genesis, so that it is
- * listed once.
- */
-async function ownServer(home: string, { network }: Trust): Promise<readonly string[]> {
-  const config = await loadConfig(home).catch(() => undefined);
-  if (config === undefined) return [];
-  const keyFile = join(homeOf(home, config).keysDirectory, "node.json");
-  const key = await loadKeyFile(keyFile, "node").catch(() => undefined);
-  const writer = network.writers.find(({ nodeKey }) => nodeKey === key?.publicKey);
-  return [(writer?.http ?? listenUrl(config)).replace(/\/+$/, "")];
-}
-
-const listenUrl = ({ http }: Config): string => `http://${http.listen}`;
-
-/** URLs of the hosts whose homes are subdirectories of this one, as in a testnet. */
-async function hostsBelow(options: CommonOptions): Promise<readonly string[]> {
-  const home = homeDirectory(options);
-  const names = await readdir(home).catch(() => []);
-  const configs = await Promise.all(
-    names.sort().map((name) => loadConfig(join(home, name)).catch(() => undefined)),
-  );
-  return configs.flatMap((config) => (config === undefined ? [] : [listenUrl(config)]));
+/** A writer gets its URL from the committee, so that it is listed once. */
+function urlOf({ nodeKey, ownUrl }: InspectedHost, { network }: Trust): string {
+  const writer = network.writers.find((one) => one.nodeKey === nodeKey);
+  return writer?.http.replace(/\/+$/, "") ?? ownUrl;
 }
 
 /** Replaces what the host of the home directory tells everyone by what it tells its operator. */
@@ -68,12 +45,18 @@ export async function withPrivateFindings(
     () => undefined,
   );
   const { report } = observation("", json, 0);
-  const [url] = await ownServer(homeDirectory(options), trust);
+  const local = (await findLocalHosts(homeDirectory(options))).find(({ isOwn }) => isOwn);
+  const url = local && urlOf(local, trust);
   const writer = trust.network.writers.find(
     ({ http, nodeKey }) => nodeKey === report?.nodeKey || http.replace(/\/+$/, "") === url,
   );
   if (writer === undefined) return findings;
   const { name } = writer;
+  if (
+    report === undefined &&
+    findings.some((one) => one.host === name && one.code === "host-unreachable")
+  )
+    return findings;
   if (report?.nodeKey !== writer.nodeKey)
     return bySeverity([
       ...findings,
@@ -93,47 +76,4 @@ export async function withPrivateFindings(
     ...findings.filter(({ host, code }) => host !== name || !own.some((one) => one.code === code)),
     ...own,
   ]);
-}
-
-/** Reports the homes, this one or those of a testnet, whose hosts are left out: their settings cannot be read, or another host has their port. */
-export async function homeFindings(options: CommonOptions): Promise<readonly HealthFinding[]> {
-  const home = homeDirectory(options);
-  const homes = ["", ...(await readdir(home).catch(() => []))].map((name) => join(home, name));
-  const findings = homes
-    .filter((one) => existsSync(join(one, "config")))
-    .map((one) =>
-      loadConfig(one).then(
-        (config) => portFindings(one, config),
-        (error: Error) =>
-          hasCode(error, "CONFIG_MISSING")
-            ? []
-            : [
-                conclusion(
-                  "not-probed",
-                  `the host of ${one} was not checked: ${error.message}`,
-                  "correct that, or run this command as the user of that host",
-                ),
-              ],
-      ),
-    );
-  return (await Promise.all(findings)).flat();
-}
-
-/** The committee identifies writers. A host that does not respond has a finding already. */
-async function portFindings(home: string, config: Config): Promise<readonly HealthFinding[]> {
-  if (config.role === "writer") return [];
-  const url = listenUrl(config);
-  const [key, status] = await Promise.all([
-    loadKeyFile(join(homeOf(home, config).keysDirectory, "node.json"), "node"),
-    call(url, statusEndpoint, {}, { timeoutMs: 3000 }),
-  ]).catch(() => []);
-  if (status?.nodeKey === key?.publicKey) return [];
-  return [
-    conclusion(
-      "host-mismatch",
-      `${url} is not the host of ${home}, but another one`,
-      "give one of them another [http] listen, and run: smalti start",
-      url,
-    ),
-  ];
 }

@@ -10,6 +10,7 @@ import {
   type EpochTrust,
   findRefusal,
   isQuorumInEpoch,
+  MirrorClient,
   requestAny,
   requestQuorum,
 } from "../../app/client/verify/index.ts";
@@ -32,6 +33,7 @@ import {
   type ChangeRecord,
   type CommitteeChange,
   changeText,
+  endsEpoch,
   type LabelName,
   labelNames,
   type Member,
@@ -184,14 +186,27 @@ export async function proposeWithKeys(
 ): Promise<Digest | undefined> {
   const trust = await loadNewestTrust(options);
   const signers = keys.map(({ signer }) => signer);
-  const signed = signChange(newRecord(change, trust), signers);
+  const signed = signChange(await newRecord(change, trust, options), signers);
   return (await submitChange(signed, { trust, options })) ? signed.id : undefined;
 }
 
+/** The time that hosts compare a deadline with. It stands still in an idle network, and a wrong clock may have moved it ahead. */
+export async function orderTimeMs(trust: EpochTrust, options: CommonOptions): Promise<number> {
+  const servers = selectServers(options, trust);
+  const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
+  // A network in which nothing has happened has no certified state.
+  const head = await client.newestHead().catch(() => undefined);
+  return Math.max(Date.now(), trust.network.startMs, head?.tsMs ?? 0);
+}
+
 /** The record of a new change. */
-export function newRecord(change: CommitteeChange, { network }: EpochTrust): ChangeRecord {
-  // Hosts compare the deadline with consensus time, which stands still while a network is idle.
-  const untilMs = Date.now() + limits.proposalMs / 2;
+export async function newRecord(
+  change: CommitteeChange,
+  trust: EpochTrust,
+  options: CommonOptions,
+): Promise<ChangeRecord> {
+  const { network } = trust;
+  const untilMs = (await orderTimeMs(trust, options)) + limits.proposalMs / 2;
   return { group: network.group, nonce: randomBytes(16).toString("hex"), untilMs, change };
 }
 
@@ -341,7 +356,7 @@ async function followUp(
   epoch: number,
 ): Promise<void> {
   const { administrators } = trust.network.configuration;
-  if (change.kind === "end-epoch" || (change.kind === "upgrade" && administrators.length === 0))
+  if (endsEpoch(change) || (change.kind === "upgrade" && administrators.length === 0))
     await awaitNextEpoch(epoch, options);
   else if (change.kind === "upgrade" && options.isQuiet !== true)
     printStderr(plannedUpgradeText(change.version));

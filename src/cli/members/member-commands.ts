@@ -43,6 +43,7 @@ import {
 } from "./change.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 import { refoundCommand } from "./refound-commands.ts";
+import { resetTimeCommand } from "./reset-time-command.ts";
 import { switchCommand } from "./switch-command.ts";
 import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
 
@@ -302,6 +303,7 @@ export function epochCommands(program: Command): void {
     .option("--consensus <name>", "consensus algorithm (default: the current one)")
     .option("--parameters <json>", "parameters of the algorithm; for dag: rule, leadersPerRound")
     .action(changeRule);
+  resetTimeCommand(epoch);
   upgradeCommand(epoch);
   switchCommand(epoch);
   withSigners(

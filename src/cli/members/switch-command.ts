@@ -142,7 +142,7 @@ async function sign(
     return isSame ? { signed: signed.value, earlier } : [];
   });
   const { signed, earlier } = proposed ?? {
-    signed: signChange(newRecord(change, trust), signers),
+    signed: signChange(await newRecord(change, trust, options), signers),
     earlier: [],
   };
   const own = keys.map(({ publicKey }) => publicKey);

@@ -90,7 +90,7 @@ export async function upgrade(options: UpgradeFlags): Promise<boolean> {
   const release = protocolVersions.newestSince;
   const unsigned =
     proposal?.signed ??
-    signChange(newRecord({ kind: "upgrade", version, release, support }, trust), []);
+    signChange(await newRecord({ kind: "upgrade", version, release, support }, trust, options), []);
   if (proposal !== undefined)
     printStderr(
       `signing: ${changeText(proposal.upgrade)}; valid until ${new Date(unsigned.record.untilMs).toISOString()}`,

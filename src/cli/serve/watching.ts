@@ -12,9 +12,10 @@ import {
   UnfinishedFiles,
   untilQuiet,
 } from "../../app/client/watch/index.ts";
+import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
 import { hasCode } from "../../core/base/index.ts";
 import { reportFailure } from "../failure.ts";
-import { stateDirectory } from "../lib/context.ts";
+import { homeDirectory, stateDirectory } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import type { PublishFlags } from "../trees/publish-commands.ts";
 import { reportRetry } from "./serve-report.ts";
@@ -70,10 +71,12 @@ export async function startWatching(flags: WatchFlags): Promise<Watching> {
       },
       publication,
     );
+    await clearLastFailure(homeDirectory(flags));
     if (isPaused) printStderr("the directory and the tree agree again; watching goes on");
     isPaused = false;
   };
   const onFailure = async (error: unknown): Promise<void> => {
+    await recordLastFailure(homeDirectory(flags), error);
     if (!hasCode(error, "WATCH_PAUSED")) return reportRetry(error);
     if (!isPaused) await reportFailure(error);
     isPaused = true;

@@ -148,6 +148,8 @@ const introducedIn = {
   boundSignatures: 6,
   /** After a refounding, writes to registers have later timestamps than any before it. */
   registerFloor: 6,
+  /** Administrators can set order time back. `InRelease` is not dated later than its signature. */
+  timeResets: 6,
 } as const;
 
 /** Whether a protocol version has a rule. */

@@ -100,6 +100,8 @@ export type CommitteeChange =
     }
   /** The next epoch runs another protocol version. */
   | Upgrade
+  /** Ends the epoch, and lets the next one begin at this earlier order time. From protocol version 6 on. */
+  | { readonly kind: "reset-time"; readonly timeMs: number }
   /** Drops a proposed or planned change. */
   | { readonly kind: "withdraw"; readonly id: Digest }
   /** Ends the epoch, with all planned changes, as soon as its writers have announced fresh keys or had time to. */
@@ -110,6 +112,11 @@ export function isImmediate(
   change: CommitteeChange,
 ): change is Extract<CommitteeChange, { kind: "grant" | "pardon" | "joint-key" }> {
   return change.kind === "grant" || change.kind === "pardon" || change.kind === "joint-key";
+}
+
+/** Whether a change ends the epoch. */
+export function endsEpoch({ kind }: CommitteeChange): boolean {
+  return kind === "end-epoch" || kind === "reset-time";
 }
 
 /** A change as administrators sign it. It is valid in one network, and once. */
@@ -171,6 +178,8 @@ export function changeValue(change: CommitteeChange): Value {
       return [12, ...upgradeFields(change)];
     case "budget":
       return [13, change.changes];
+    case "reset-time":
+      return [14, change.timeMs];
   }
 }
 
@@ -282,6 +291,10 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
     kind: "budget",
     changes: natural(limits.changesMax)(fields(2)(value, what)[1], `${what}.changes`),
   }),
+  (value, what) => ({
+    kind: "reset-time",
+    timeMs: natural(2 ** 48 - 1)(fields(2)(value, what)[1], `${what}.timeMs`),
+  }),
 ];
 
 /** Why a commit cannot have this budget. A smaller one could not take the part of a large update and its merge. */
@@ -362,6 +375,8 @@ function describeChange(change: CommitteeChange): string {
       return `upgrade to protocol version ${change.version}, which needs smalti ${change.release} or later`;
     case "budget":
       return `a publisher can make ${change.changes} changes in a commit`;
+    case "reset-time":
+      return `end the epoch, and set the network's time back to the writers' clocks, but not before ${new Date(change.timeMs).toISOString()}`;
     case "pardon":
       return `pardon ${change.culprit.slice(0, 16)}`;
     case "withdraw":

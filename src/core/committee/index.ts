@@ -16,6 +16,7 @@ export {
   changeRecordShape,
   changeRecordValue,
   changeText,
+  endsEpoch,
   isImmediate,
 } from "./changes.ts";
 export {
@@ -66,6 +67,7 @@ export {
   joinerOf,
   type Membership,
   nextEpoch,
+  nextStartMs,
   type Proposal,
   plan,
   type SnapshotRef,

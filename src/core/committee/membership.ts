@@ -11,7 +11,7 @@ import {
   type Result,
   type RuleContext,
 } from "../base/index.ts";
-import type { Algorithm } from "../consensus/index.ts";
+import { type Algorithm, quorumOf } from "../consensus/index.ts";
 import { isSoundKey } from "../crypto/index.ts";
 import { type CommitteeChange, isImmediate } from "./changes.ts";
 import {
@@ -113,23 +113,34 @@ export function plan(before: Membership, { id, change }: PlannedChange): Members
   return { ...before, proposals, planned, ready };
 }
 
+/** The order time at which the next epoch begins if this one ends at `tsMs`. */
+export function nextStartMs({ planned }: Pick<Membership, "planned">, tsMs: number): number {
+  const times = planned.flatMap(({ change }) =>
+    change.kind === "reset-time" ? change.timeMs : [],
+  );
+  return Math.min(tsMs, ...times);
+}
+
 /**
  * Whether an epoch whose end was decided may end now: all writers that stay have announced fresh keys, or the time for
  * that is up. A writer that announced none keeps its keys.
  */
 export function isEnding(
-  { endingMs, keys }: Membership,
-  { configuration: { members }, next, tsMs }: EndingContext,
+  { endingMs, keys, planned }: Membership,
+  { configuration: { members, faults }, next, tsMs }: EndingContext,
 ): boolean {
   if (endingMs === undefined) return false;
   assert(next.members.length > 0, "an epoch ends with a committee for the next one");
   const staying = new Set(next.members.map(({ nodeKey }) => nodeKey));
   const isAwaited = ({ nodeKey }: Member): boolean => staying.has(nodeKey) && !keys.has(nodeKey);
-  return tsMs >= endingMs + limits.epochEndingMs || !members.some(isAwaited);
+  const awaited = members.filter(isAwaited).length;
+  // Order time that is ahead of the clocks stands still, so the wait for an absent writer would never end.
+  const spared = nextStartMs({ planned }, tsMs) < tsMs ? faults.n - quorumOf(faults) : 0;
+  return tsMs >= endingMs + limits.epochEndingMs || awaited <= spared;
 }
 
 interface EndingContext {
-  readonly configuration: Pick<EpochConfiguration, "members">;
+  readonly configuration: Pick<EpochConfiguration, "members" | "faults">;
   readonly next: EpochConfiguration;
   /** Order time. */
   readonly tsMs: number;
@@ -380,6 +391,7 @@ function apply(draft: Draft, change: CommitteeChange): string | undefined {
     case "joint-key":
     case "withdraw":
     case "end-epoch":
+    case "reset-time":
       return undefined;
   }
 }

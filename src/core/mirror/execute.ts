@@ -1,4 +1,4 @@
-import { assert, bigEndian, limits } from "../base/index.ts";
+import { assert, bigEndian, hasRule, limits } from "../base/index.ts";
 import { configurationDigest } from "../committee/index.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
 import { EmbargoRelease } from "./embargo/embargo-release.ts";
@@ -22,6 +22,7 @@ import {
   onPardon,
 } from "./governance/convictions.ts";
 import { pardonShareConvictions } from "./governance/share-faults.ts";
+import { recordTimeReset } from "./governance/time-reset.ts";
 import { stateKeys } from "./keys.ts";
 import { Ledger } from "./ledger.ts";
 import type { SkipSet } from "./skip-set.ts";
@@ -153,8 +154,11 @@ export class Execution {
 
   *execute(): Executing<Executed> {
     const { index, digest, tsMs } = this.#batch;
-    this.#ledger.state = { ...this.#ledger.state, commit: { index, digest }, tsMs };
+    const before = this.#ledger.state;
+    this.#ledger.state = { ...before, commit: { index, digest }, tsMs };
     this.#ledger.append({ kind: "commit", index, digest, tsMs });
+    if (tsMs < before.tsMs && hasRule("timeResets", before))
+      recordTimeReset(this.#ledger, this.#pending, before.tsMs);
     yield* this.#task("pardons", () => pardonShareConvictions(this.#ledger, this.#config));
     // The network may have been idle for a long time. Expire first, so that this commit cannot publish an update that
     // is too old.

@@ -42,7 +42,9 @@ function* executingEmpty(
   before: MirrorState,
   { index, digest, tsMs }: OrderedBatch,
 ): Executing<Executed> {
-  const state = { ...before, commit: { index, digest }, tsMs };
+  // After a reset, time goes back only with a message: no writer vouches for the time of an empty commit.
+  const atMs = hasRule("timeResets", before) ? Math.max(before.tsMs, tsMs) : tsMs;
+  const state = { ...before, commit: { index, digest }, tsMs: atMs };
   return { state, writes: new Map(), events: [], appends: [] };
 }
 

@@ -215,6 +215,7 @@ export {
   writeRule,
 } from "./threshold/signing-rules.ts";
 export { messagesPerRequestMax } from "./threshold/signings.ts";
+export { correctedMs, decodeTimeReset, timeResets } from "./time-resets.ts";
 export {
   firstEntries,
   type ListingWindow,
@@ -294,6 +295,7 @@ export {
   signFetchRequest,
 } from "./update/fetch-request.ts";
 export {
+  expiryText,
   forbiddenPath,
   isTreePattern,
   mayApprove,

@@ -34,6 +34,7 @@ export const keySpaces = {
   file: "w",
   seal: "i",
   thresholdKey: "J",
+  timeReset: "T",
 } as const;
 
 const spaces = Object.values(keySpaces);
@@ -57,6 +58,8 @@ export const stateKeys = {
   /** The time at which a path changed, for one of the heights that changed it. `path` is a {@link hashedPath}. */
   history: (path: string, height: Height | number): string =>
     `${keySpaces.history}/${path}/${padded(height)}`,
+  /** The {@link TimeReset} with this number, from 0. */
+  timeReset: (number: number): string => `${keySpaces.timeReset}/${padded(number)}`,
   /** When a path last changed. */
   lastChange: (path: string): string => `${keySpaces.lastChange}/${path}/`,
   /** The {@link DueRecord} of a size of the log at which a checkpoint is due. */

@@ -9,7 +9,7 @@ import {
   hasRule,
   KeySpaceMap,
 } from "../base/index.ts";
-import { configurationDigest, type EpochConfiguration } from "../committee/index.ts";
+import { configurationDigest, type EpochConfiguration, nextStartMs } from "../committee/index.ts";
 import { append, rootOf } from "../crypto/index.ts";
 import type { MirrorEvent, MirrorView } from "./execution.ts";
 import type { HostEffect } from "./governance/convictions.ts";
@@ -182,7 +182,8 @@ export class Ledger {
 
   /** Ends the epoch with this commit. Appends a leaf that names the next configuration, and returns its index. */
   #endEpoch(next: EpochConfiguration): number {
-    const { commit, tsMs } = this.state;
+    const { commit, membership } = this.state;
+    const tsMs = nextStartMs(membership, this.state.tsMs);
     const { epoch } = next;
     const leaf = this.append({
       kind: "epoch",

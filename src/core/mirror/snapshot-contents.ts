@@ -7,6 +7,7 @@ import type { MirrorState } from "./state.ts";
 import type { SnapshotEntry, StoredEntries } from "./state-snapshot.ts";
 import { directoriesIn, MissingNodeError, type NodeReader } from "./tree/directory-node.ts";
 import { isStagingTreeName, releasedTreeName } from "./tree/path.ts";
+import { resetsBefore } from "./tree/path-history.ts";
 import { type WalkItem, walkChanges } from "./tree/walk-changes.ts";
 
 /** Length of a time in the history of paths, bytes. A longer value is a reference to a stage. */
@@ -22,13 +23,16 @@ export function isLastChangeNeeded(stamp: Uint8Array, tsMs: number): boolean {
   return atMs === 0 || atMs + 1000 > tsMs;
 }
 
-/** Whether a snapshot holds a stored entry that {@link selectedEntries} does not yield. */
+/** Whether a snapshot holds a stored entry that {@link selectedEntries} does not yield. `resets` counts those of order time. */
 export function isAlwaysHeld(
   [key, value]: SnapshotEntry,
   { tsMs, stages }: Pick<MirrorState, "tsMs" | "stages">,
+  resets: number,
 ): boolean {
   const space = key.charAt(0);
-  if (space === keySpaces.lastChange) return isLastChangeNeeded(value, tsMs);
+  // Some hosts have removed the times from before a reset, although these now lie in the future.
+  if (space === keySpaces.lastChange)
+    return isLastChangeNeeded(value, resetsBefore(key) === resets ? tsMs : Infinity);
   if (space !== keySpaces.history) return space !== keySpaces.node;
   if (value.length === stampBytes) return false;
   return [...stages.values()].some(({ opened }) => opened === openedBy(value));

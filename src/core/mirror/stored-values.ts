@@ -85,6 +85,7 @@ const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
     key.startsWith(stateKeys.lastEmbargo("")) ? ofLength(6)(value, key) : void decodeSeal(value),
   thresholdKey: checkThresholdKey,
   skip: decodedBy(decodeLeaf),
+  timeReset: ofLength(12),
 };
 
 /** Bound: a constant. */

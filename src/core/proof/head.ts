@@ -36,6 +36,8 @@ export interface VerifiedHead {
   readonly state: Digest;
   /** Order time, POSIX milliseconds. */
   readonly tsMs: number;
+  /** Position of the state in the log. */
+  readonly leafIndex?: number;
   readonly logSize: number;
   /** Root of the log, 32 bytes. */
   readonly logRoot: Uint8Array;
@@ -128,6 +130,7 @@ export function verifyHead(trust: Trust, json: unknown, height?: number): Result
     policy: body.value.policy,
     state: leaf.state,
     tsMs: leaf.tsMs,
+    leafIndex: Number((json as Json)["leafIndex"]),
     logSize: certified.checkpoint.size,
     logRoot: certified.checkpoint.root,
     leaseS: certified.leaseS,

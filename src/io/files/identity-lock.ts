@@ -4,10 +4,24 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { PublicKey } from "../../core/base/index.ts";
 import { StorageError } from "../ports/index.ts";
+import { isProcessStopped, listenerOf } from "./processes.ts";
 
 /** A lock that this process holds. */
 export interface Lock {
   release(): Promise<void>;
+}
+
+const isLinux = process.platform === "linux";
+
+const socketPath = (key: string): string =>
+  isLinux ? `\0smalti-${key}` : join(tmpdir(), `smalti-${key.slice(0, 32)}.sock`);
+
+/** Returns the process that has the lock of a key; `undefined` if none has. It does not take the lock. */
+export async function lockHolder(
+  key: string,
+): Promise<{ readonly pid: number | undefined } | undefined> {
+  const pid = listenerOf(`smalti-${key}`);
+  return pid !== undefined || (await hasListener(socketPath(key))) ? { pid } : undefined;
 }
 
 /** Prevents a second process from starting with the same identity. Throws IDENTITY_IN_USE. */
@@ -22,8 +36,7 @@ export async function lockIdentity(key: PublicKey): Promise<Lock> {
  * kernel releases it however the process ends. On Linux it is an abstract socket, which has no file.
  */
 export async function tryLock(key: string): Promise<Lock | undefined> {
-  const isLinux = process.platform === "linux";
-  const path = isLinux ? `\0smalti-${key}` : join(tmpdir(), `smalti-${key.slice(0, 32)}.sock`);
+  const path = socketPath(key);
   const server = createServer((socket) => socket.destroy());
   if (!(await tryListen(server, path))) {
     if (isLinux || (await hasListener(path))) return undefined;
@@ -35,9 +48,14 @@ export async function tryLock(key: string): Promise<Lock | undefined> {
 }
 
 function identityInUseError(key: PublicKey): StorageError {
+  const pid = listenerOf(`smalti-${key}`);
+  const cure =
+    pid !== undefined && isProcessStopped(pid)
+      ? `That process is stopped; continue it: kill -CONT ${pid}`
+      : `Stop the other process first${pid === undefined ? "" : `: kill ${pid}`}`;
   return new StorageError(
     "IDENTITY_IN_USE",
-    `another process runs with the identity ${key.slice(0, 16)}…; two hosts with one key would sign conflicting blocks. Stop the other process first`,
+    `another process runs with the identity ${key.slice(0, 16)}…; two hosts with one key would sign conflicting blocks. ${cure}`,
   );
 }
 

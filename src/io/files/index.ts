@@ -21,7 +21,7 @@ export {
   type GuardRow,
   openGuard,
 } from "./guard-file.ts";
-export { type Lock, tryLock } from "./identity-lock.ts";
+export { type Lock, lockHolder, tryLock } from "./identity-lock.ts";
 export {
   createKeyFile,
   createSecretFile,
@@ -29,6 +29,7 @@ export {
   type KeyRole,
   type LoadedKey,
   loadKeyFile,
+  lostKeyAdvice,
   newKey,
   readForeignSecret,
   readSecret,
@@ -37,6 +38,7 @@ export {
 export { lockStore } from "./lock-store.ts";
 export { isPassedSecret } from "./passed-secret.ts";
 export { PinnedPath } from "./pinned-path.ts";
+export { descriptorUse, isProcessStopped } from "./processes.ts";
 export { describeSecretPath } from "./secret-path.ts";
 export { withSpareBuffer } from "./spare-buffers.ts";
 export { readSignedText, readUserText } from "./user-text.ts";

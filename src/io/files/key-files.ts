@@ -124,7 +124,22 @@ async function openExclusively(path: string): Promise<FileHandle> {
  * pipe, which is read once per process. Throws KEY_MALFORMED, and the errors of `readSecret`.
  */
 export async function loadKeyFile(path: string, role?: KeyRole): Promise<LoadedKey> {
-  return parseKey(path, await readSecret(path), role);
+  const text = await readSecret(path).catch((error: unknown) => {
+    if (!(error instanceof StorageError && hasCode(error.cause, "ENOENT"))) throw error;
+    throw new StorageError(error.code, `${error.message}; ${lostKeyAdvice(role)}`, {
+      cause: error.cause,
+    });
+  });
+  return parseKey(path, text, role);
+}
+
+/** What to do without a key. A new one has none of the rights of the old one. */
+export function lostKeyAdvice(role: KeyRole | undefined): string {
+  if (role === "administrator")
+    return "restore it from a backup, or name its file with --key. A new key counts only once the other administrators have added it: smalti epoch administrators --help. Without any, publishing goes on, but grants and writers can no longer change: publish your trees in a new network";
+  if (role === "publisher" || role === undefined)
+    return "restore it from a backup, or name its file with --key; or create one: smalti keys gen publisher; an administrator must then grant it a tree: smalti publisher grant KEY TREE";
+  return "restore config/keys from the backup of that host; without one, replace the host by a new one: smalti member replace --help";
 }
 
 /** Reads a secret text file. Errors as for {@link readSecretBytes}. */
@@ -150,7 +165,7 @@ async function readPrivateFile(path: string): Promise<Uint8Array> {
       );
     throw new StorageError(
       "KEY_MISSING",
-      `cannot open the key ${describeSecretPath(path)} (${String(code)}); to create one, run: smalti keys gen ROLE`,
+      `cannot open the key ${describeSecretPath(path)} (${String(code)})`,
       { cause: error },
     );
   }

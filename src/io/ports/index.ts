@@ -280,6 +280,8 @@ export interface BlobSpace {
   readonly availableBytes: number;
   /** Why this host cannot store what it needs; `undefined` if it can. */
   readonly problem: string | undefined;
+  /** The directory of content that is no longer the one that was opened, if that is the problem. */
+  readonly goneVolume?: string | undefined;
   /** The error code of a recent write that the file system failed. */
   readonly writeError: string | undefined;
   /** Whether content was refused for lack of space within the last day. */

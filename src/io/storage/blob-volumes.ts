@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, rm, truncate } from "node:fs/promises";
-import { join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import {
   isOutOfSpace,
   listIfPresent,
@@ -56,14 +56,20 @@ export class BlobVolumes {
     this.#state.write([[changedKey, undefined]]);
   }
 
-  /** Why content must be neither written nor given up now: a directory is not the one that was opened. */
-  get fault(): DiskFullError | undefined {
+  /** The first directory that is not the one that was opened. */
+  get gone(): string | undefined {
     for (const [path, pinned] of this.#pinned)
-      if (!pinned.isUnchanged)
-        return new DiskFullError(
-          `the volume with ${path} is gone, replaced or unreadable; its operator must mount it again, or restart the host`,
-        );
+      if (!pinned.isUnchanged) return basename(path) === idName ? dirname(path) : path;
     return undefined;
+  }
+
+  /** Why content must be neither written nor given up now. */
+  get fault(): DiskFullError | undefined {
+    const { gone } = this;
+    if (gone === undefined) return undefined;
+    return new DiskFullError(
+      `the volume with ${gone} is gone, emptied, replaced or unreadable; its operator must run: smalti check`,
+    );
   }
 
   /** Throws {@link fault}. */

@@ -77,6 +77,10 @@ export class DiskBudget implements BlobSpace {
     return room < smallest ? this.#error(smallest, room).message : undefined;
   }
 
+  get goneVolume(): string | undefined {
+    return this.#volumes?.gone;
+  }
+
   get writeError(): string | undefined {
     return performance.now() < this.#failure.atMs + shortageMs ? this.#failure.code : undefined;
   }
@@ -175,7 +179,7 @@ export class DiskBudget implements BlobSpace {
     this.#refusedMs = performance.now();
     const [needed, left] = [neededBytes, Math.max(0, Math.floor(room))].map(bytesText);
     return new DiskFullError(
-      `the disk is full: the content needs ${needed}, and the host has room for ${left}; its operator must add space, or free some: smalti gc`,
+      `the disk is full: the content needs ${needed}, and the host has room for ${left}; its operator must add space, or free some; see: smalti check`,
     );
   }
 }

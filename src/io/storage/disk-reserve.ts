@@ -41,7 +41,7 @@ export class DiskReserve {
   /** Why the host cannot go on; `undefined` if no write waits. */
   get problem(): string | undefined {
     if (this.#waitingWrites === 0) return undefined;
-    return "the disk is full: this host serves what it has, and follows again once its operator adds space, or frees some: smalti gc";
+    return "the disk is full: this host serves what it has, and follows again once its operator adds space, or frees some; see: smalti check";
   }
 
   /** Resolves once there is as much room to open the store as it can make. */

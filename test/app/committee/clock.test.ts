@@ -19,6 +19,7 @@ import {
   ClockWatch,
   RoughtimeService,
   RoughtimeUdpServer,
+  SteadyClock,
 } from "../../../src/app/host/committee/index.ts";
 import { deviationsOf } from "../../../src/app/host/committee/time/clock-watch.ts";
 import { HeadCache } from "../../../src/app/host/light/head-cache.ts";
@@ -173,7 +174,7 @@ describe("the clocks of four writers", () => {
     const metrics = createMetrics();
     const told: string[] = [];
     const log = { warn: (_: object, text: string) => told.push(text) } as unknown as Log;
-    const watch = new ClockWatch({ ...trust, log, metrics });
+    const watch = new ClockWatch({ ...trust, log, metrics, clock: new SteadyClock() });
     await watch.compare();
     assert.equal(watch.note, "the clock of w1 is 2.5 s ahead of the others");
     assert.deepEqual(told, [watch.note]);

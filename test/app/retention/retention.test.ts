@@ -1,7 +1,6 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { heightAt } from "../../../src/app/host/gateway/index.ts";
 import {
   decodeRetained,
   encodeRetained,
@@ -16,8 +15,9 @@ const dayMs = 86_400_000;
 const now = Date.UTC(2026, 10, 21, 12);
 /** One height every six hours. The newest is height `count`, made now. */
 function every6h(count: number): HeightTimeline {
-  const timeOf = (height: number): number => now - (count - height) * (dayMs / 4);
-  return { newest: count, nowMs: now, at: (tsMs) => heightAt(tsMs, count, timeOf) };
+  const at = (tsMs: number): number =>
+    Math.min(count, Math.max(0, count + Math.floor((tsMs - now) / (dayMs / 4))));
+  return { newest: count, nowMs: now, at };
 }
 const retain = (heights: string, daily = 0, monthly = 0) => ({
   heights,

@@ -6,6 +6,7 @@ import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { until } from "../../support/until.ts";
 import { anyWriter, isCalm, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
+import { publishFile } from "../publishing.ts";
 import { statusOf, type World } from "../world.ts";
 import { copyKeysOf } from "./former-writer.ts";
 
@@ -213,6 +214,29 @@ export const members = {
       model.protocol = protocolVersions.newest;
       for (const status of await Promise.all(world.honest.map(statusOf)))
         assert.equal(status?.protocol?.version, model.protocol);
+    },
+  },
+  "all clocks jump ahead, and administrators reset the time": {
+    weight: 2,
+    when: (model) => isCalm(model) && model.protocol >= 6 && model.embargoes.size === 0,
+    run: async (world, random) => {
+      const { ground, model, typed } = world;
+      if (ground.setClock === undefined) return;
+      const tree = world.pool.tree("publish");
+      const publish = () => publishFile(world, { tree, text: world.pool.text(tree) });
+      // Writers follow the first jump, and ignore the second.
+      const aheadMs = random.below(2) === 0 ? 200_000 : 365 * 86_400_000;
+      typed.push(`# the clocks of all writers are ${aheadMs} ms ahead for a moment`);
+      for (const name of model.writers) ground.setClock(name, aheadMs);
+      model.hadWrongClock = true;
+      await sleep(20_000);
+      await publish();
+      for (const name of model.writers) ground.setClock(name, 0);
+      await world.type("epoch", "reset-time", ...world.signing());
+      await entered(world);
+      await publish();
+      const { heights } = JSON.parse(await world.type("log", "-n", "1", "-o", "json"));
+      assert.ok(heights[0].tsMs < Date.now() + 5000, "the network's time is back");
     },
   },
   "end the epoch": { weight: 6, run: endEpoch },

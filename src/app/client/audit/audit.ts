@@ -4,6 +4,7 @@ import { isTreeName, type Leaf } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import { AbsentError, checkReceipt, MirrorClient, poolOf } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
+import { getAsUser, isRewritten } from "./as-user.ts";
 import { sampleFiles } from "./sample-files.ts";
 import { requestSigned } from "./served-receipt.ts";
 import { auditStaticFile } from "./static-sample.ts";
@@ -131,10 +132,40 @@ async function fetchMirrorHead(direct: MirrorClient): Promise<{
   }
 }
 
-async function auditFile(
-  context: { readonly trust: Trust; readonly client: MirrorClient; readonly mirror: string },
-  { path, file, head }: { readonly path: string; readonly file: File; readonly head: VerifiedHead },
-): Promise<SampleResult> {
+interface Auditing {
+  readonly trust: Trust;
+  readonly client: MirrorClient;
+  readonly mirror: string;
+}
+
+interface Sample {
+  readonly path: string;
+  readonly file: File;
+  readonly head: VerifiedHead;
+}
+
+/** Downloads a file as users do. A signed response takes another path through a proxy, so it serves only as evidence. */
+async function auditFile(context: Auditing, sample: Sample): Promise<SampleResult> {
+  const { path, file, head } = sample;
+  const plain = await getAsUser(`${context.mirror}/${encodePath(path)}`, {
+    bytesMax: file.size,
+  }).catch(messageOf);
+  if (typeof plain !== "string" && plain.status === 200 && plain.digest === file.digest)
+    return { path, outcome: "right", detail: "", evidence: undefined };
+  const signed = await auditSigned(context, sample);
+  if (signed.outcome !== "right") return signed;
+  const differs = (outcome: SampleResult["outcome"], detail: string): SampleResult => ({
+    ...signed,
+    outcome,
+    detail: `${detail}, although a signed request succeeds; check the proxy or cache in front of it`,
+  });
+  if (typeof plain === "string") return differs("no answer", plain);
+  if (Number(plain.headers["smalti-height"]) > head.height) return signed;
+  if (plain.status !== 200) return differs("missing", `HTTP ${plain.status}`);
+  return isRewritten(path) ? signed : differs("wrong", "wrong content");
+}
+
+async function auditSigned(context: Auditing, { path, file, head }: Sample): Promise<SampleResult> {
   const url = `${context.mirror}/${encodePath(path)}`;
   try {
     const response = await requestSigned(context.trust, url, file.size);

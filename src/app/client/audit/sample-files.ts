@@ -5,6 +5,7 @@ import { randomInt } from "node:crypto";
 import type { Digest } from "../../../core/base/index.ts";
 import {
   type DirectoryNode,
+  type Entry,
   isStagingTreeName,
   type Leaf,
   noticesTree,
@@ -50,13 +51,20 @@ export async function sampleFiles(
     count,
     width,
     trees,
+    onEntry,
   }: {
     readonly count: number;
     readonly width: number;
     readonly trees?: readonly string[] | undefined;
+    /** Called for every entry that the search meets. */
+    readonly onEntry?: (path: string, entry: Entry) => void;
   },
 ): Promise<FileSample> {
   const reservoir = new Reservoir(count);
+  const visit: Visit = (path, entry, weight) => {
+    onEntry?.(path, entry);
+    if (entry.kind === "file") reservoir.offer(path, entry, weight);
+  };
   let pending: Subtree[] = root === undefined ? [] : [{ prefix: "", root, count: 1, weight: 1 }];
   let isEstimate = false;
   const isChosen = ({ prefix }: Subtree): boolean =>
@@ -66,7 +74,7 @@ export async function sampleFiles(
     const digests = level.map((subtree) => subtree.root);
     const read = await client.fetchNodes(digests, { isTransient: true });
     for (const subtree of level)
-      pending.push(...expand(subtree, read(subtree.root), reservoir).filter(isChosen));
+      pending.push(...expand(subtree, read(subtree.root), visit).filter(isChosen));
     if (pending.length <= width) continue;
     pending = thin(pending, width);
     isEstimate = true;
@@ -78,18 +86,20 @@ export async function sampleFiles(
   return { files, total: Math.round(reservoir.weight), isEstimate };
 }
 
-/** Offers the files of a node to the reservoir, and returns the subtrees below it. */
+type Visit = (path: string, entry: Entry, weight: number) => void;
+
+/** Visits the entries of a node, and returns the subtrees below it. */
 function expand(
   { prefix, weight }: Subtree,
   node: DirectoryNode,
-  reservoir: Reservoir,
+  visit: Visit,
 ): readonly Subtree[] {
   if (node.kind === "inner")
     return node.children.flatMap((child) => (child ? [{ ...child, prefix, weight }] : []));
   const below: Subtree[] = [];
   for (const { name, entry } of node.entries) {
     if (prefix === "" && (isStagingTreeName(name) || name === noticesTree)) continue;
-    if (entry.kind === "file") reservoir.offer(prefix + name, entry, weight);
+    visit(prefix + name, entry, weight);
     if (entry.kind === "directory")
       below.push({ prefix: `${prefix}${name}/`, root: entry.root, count: entry.count, weight });
   }

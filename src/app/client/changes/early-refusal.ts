@@ -1,8 +1,11 @@
+import type { PublicKey } from "../../../core/base/index.ts";
 import { CodedError, limits } from "../../../core/base/index.ts";
 import {
   type Change,
+  expiryText,
   forbiddenPath,
   mayWrite,
+  type Policy,
   sealedTreeName,
   type UpdateSource,
 } from "../../../core/mirror/index.ts";
@@ -66,16 +69,17 @@ export async function refuseUngranted(
     ...(options.source && { source: options.source }),
   };
   const tsMs = Date.now();
-  if (!mayWrite(policy, request, tsMs)) throw noGrantError(tree);
+  if (!mayWrite(policy, request, tsMs)) throw noGrantError(tree, policy, key.publicKey);
   for await (const { path } of changes)
     if (forbiddenPath(policy, request, { tsMs, paths: [path] }) !== undefined)
-      throw noGrantError(JSON.stringify(`${tree}/${path}`));
+      throw noGrantError(JSON.stringify(`${tree}/${path}`), policy, key.publicKey);
 }
 
-function noGrantError(target: string): CodedError {
+function noGrantError(target: string, policy: Policy, key: PublicKey): CodedError {
   return new CodedError(
     "NOT_PERMITTED",
-    `this key has no grant for ${target}; ask an administrator for one`,
+    expiryText(policy, key, Date.now()) ??
+      `this key has no grant for ${target}; ask an administrator for one: smalti publisher grant ${key} TREE`,
   );
 }
 
@@ -103,5 +107,6 @@ export async function refuseUngrantedKey(
   // The upload reports unreachable writers.
   const policy = await certifiedPolicy(trust, writers()).catch(() => undefined);
   const request = { publisher, tree, ...(options.source && { source: options.source }) };
-  if (policy !== undefined && !mayWrite(policy, request, Date.now())) throw noGrantError(tree);
+  if (policy !== undefined && !mayWrite(policy, request, Date.now()))
+    throw noGrantError(tree, policy, publisher);
 }

@@ -13,8 +13,8 @@ import { assessHosts, observation } from "../../shared/health/index.ts";
 import { ServerError } from "../../shared/http/index.ts";
 import type { EpochTrust } from "../verify/index.ts";
 
-/** A probe takes up to three seconds. */
-const timeoutsMs = { known: 3000, probe: 6000 };
+/** A probe takes up to three seconds. A busy machine gets a second chance, if the quorum depends on it. */
+const timeoutsMs = { known: 3000, probe: 6000, busy: 20_000 };
 const pollMs = 1000;
 const concurrentHosts = 32;
 
@@ -39,6 +39,8 @@ export interface ObserveOptions {
   readonly others?: readonly string[];
   /** Whether writers report what they know, or first probe ordering and one another. */
   readonly mode: "known" | "probe";
+  /** Whether to wait much longer for writers on a busy machine. */
+  readonly isPatient?: boolean;
   /** How long to wait for findings to pass that may be transient. */
   readonly settleMs?: number;
   /** A certified height. A higher one counts if more than f writers report it. */
@@ -87,7 +89,7 @@ async function observeOnce(
   const rest = [...new Set(options.others)].filter((url) => !urls.includes(url));
   const others: HostObservation[] = [];
   const [writers] = await Promise.all([
-    Promise.all(urls.map((url) => observeHost(url, options))),
+    observeWriters(urls, network.quorum, options),
     forEachConcurrent([...rest.entries()], concurrentHosts, async ([i, url]) => {
       others[i] = await observeHost(url, { ...options, mode: "known" });
     }),
@@ -111,9 +113,29 @@ async function observeOnce(
   };
 }
 
-async function observeHost(url: string, { mode, local }: ObserveOptions): Promise<HostObservation> {
+async function observeWriters(
+  urls: readonly string[],
+  quorum: number,
+  options: ObserveOptions,
+): Promise<readonly HostObservation[]> {
+  const first = await Promise.all(urls.map((url) => observeHost(url, options)));
+  if (!options.isPatient || first.filter(({ report }) => report).length >= quorum) return first;
+  return Promise.all(
+    first.map(async (seen) =>
+      /^(SILENT|TOO_SLOW)$/.test(seen.failure ?? "")
+        ? { ...(await observeHost(seen.url, options, timeoutsMs.busy)), isLate: true }
+        : seen,
+    ),
+  );
+}
+
+async function observeHost(
+  url: string,
+  { mode, local }: ObserveOptions,
+  timeoutMs = timeoutsMs[mode],
+): Promise<HostObservation> {
   try {
-    const limits = { timeoutMs: timeoutsMs[mode], deadlineMs: timeoutsMs[mode] };
+    const limits = { timeoutMs, deadlineMs: timeoutMs };
     const json = await (local?.(url) ?? call(url, hostHealthEndpoint, { mode }, limits));
     return observation(url, json, Date.now());
   } catch (error) {

@@ -38,15 +38,20 @@ export function coded(code: ConclusionCode, reasons: readonly Reason[]): readonl
 /** The gate for all probes: one that fails is unknown, and never passes for a good result. */
 export function probed(
   subject: string,
-  findings: Promise<readonly HealthFinding[]>,
+  probe: () => Promise<readonly HealthFinding[]>,
 ): Promise<readonly HealthFinding[]> {
-  return findings.catch((error: unknown) => [
-    conclusion(
-      "not-probed",
-      `${subject} could not be checked (${/^\w{1,40}$/.exec(codeOf(error))?.[0] ?? "no valid response"})`,
-      "cure the other findings, and check again",
-    ),
-  ]);
+  return probe().catch((error: unknown) => {
+    const code = /^\w{1,40}$/.exec(codeOf(error))?.[0] ?? "no valid response";
+    // The writers have responded before, so they run.
+    const isLate = code === "NO_QUORUM" || code === "NO_SERVER";
+    return [
+      conclusion(
+        "not-probed",
+        `${subject} could not be checked (${isLate ? "too few writers responded in time" : code})`,
+        `cure the other findings${isLate ? ", or reduce the load on the machines" : ""}, and check again`,
+      ),
+    ];
+  });
 }
 
 /** The finding about a writer that is up, but has failed one request. */
@@ -98,31 +103,24 @@ export async function stateFindings(
     ...coded("signatures-missing", unsignedFiles(waiting, enough)),
   ];
   const all = await Promise.all([
-    probed(
-      "keys and embargoes",
-      secrets.then((found) => found.flatMap(ofSecret)),
-    ),
-    probed(
-      "convictions",
+    probed("keys and embargoes", () => secrets.then((found) => found.flatMap(ofSecret))),
+    probed("convictions", () =>
       offenceFindings(trust, servers).then((found) => coded("writer-offence", found)),
     ),
-    probed(
-      "signing rules",
+    probed("signing rules", () =>
       clashingKeys(trust, servers).then((found) => coded("key-formats-clash", found)),
     ),
-    probed(
-      "execution",
+    probed("execution", () =>
       skipFindings(trust, servers).then(({ problems, notes }) => [
         ...coded("execution-skipped", problems),
         ...coded("execution-skipped-earlier", notes),
       ]),
     ),
-    probed(
-      "keys from before a split",
+    probed("keys from before a split", () =>
       keysLostInSplit(trust, sources).then((found) => found.flatMap(ofSecret)),
     ),
-    probed("ended embargoes", overdueEmbargoes(sources)),
-    probed("pending updates", fetchStableReports(trust).then(ofUpdates)),
+    probed("ended embargoes", () => overdueEmbargoes(sources)),
+    probed("pending updates", () => fetchStableReports(trust).then(ofUpdates)),
   ]);
   return all.flat();
 }

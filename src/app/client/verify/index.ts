@@ -55,7 +55,7 @@ export { isQuorumInEpoch, requireCurrentCommittee } from "./trust/current-commit
 export { asEpochTrust, EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";
 export { checkReceipt } from "./trust/evidence.ts";
-export { checkAge } from "./trust/head-age.ts";
+export { checkAge, formatAge } from "./trust/head-age.ts";
 export { proofOfHead, trustOfHead } from "./trust/head-proofs.ts";
 export {
   ForkError,

@@ -1,3 +1,4 @@
+import { limits } from "../../../core/base/index.ts";
 import { isIndexPath } from "../copy/index.ts";
 
 /** An empty file `expedited/TREE/HEIGHT` ends the wait of a tree up to that height. Every host has all directories. */
@@ -39,7 +40,9 @@ export class DelayedView {
     // Order time stands still in an idle network, but the lease does not. It bounds a clock that is ahead, and stops
     // the view of a mirror that no longer receives takedowns.
     const confirmedMs = Math.max(history.newest.tsMs, history.newest.leaseS * 1000);
-    const boundedMs = Math.min(Math.max(nowMs, confirmedMs), confirmedMs + unconfirmedMsMax);
+    // The writers' clocks may be ahead too, and must not end a period either.
+    const latestMs = Math.min(confirmedMs + unconfirmedMsMax, nowMs + limits.clockAheadMs);
+    const boundedMs = Math.min(Math.max(nowMs, confirmedMs), latestMs);
     this.#cutoffMs = this.#startOfStep(boundedMs - periodMs);
   }
 

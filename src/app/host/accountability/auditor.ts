@@ -12,7 +12,6 @@ import type { SsrfGuard } from "../../shared/http/index.ts";
 import type { Config } from "../config/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
-import { heightAt } from "../gateway/index.ts";
 import type { WriterRole } from "../loop/index.ts";
 import type { ContentManager } from "../retention/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -148,7 +147,7 @@ export class Auditor implements Service {
   get #expectedHeight(): number {
     const { archive, config, heads } = this.#deps;
     const beforeMs = Date.now() - config.durability.audit_every_s * 1000;
-    return heightAt(beforeMs, heads.servedHeight, (height) => archive.height(height)?.tsMs ?? 0);
+    return archive.heightAt(beforeMs, heads.servedHeight);
   }
 
   #drawFile(height: number, holding: MirroredSet): DrawnFile | undefined {

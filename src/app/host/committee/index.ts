@@ -50,3 +50,4 @@ export { ClockWatch } from "./time/clock-watch.ts";
 export { OrderClock } from "./time/order-clock.ts";
 export { RoughtimeService, timeRoute } from "./time/roughtime-service.ts";
 export { RoughtimeUdpServer } from "./time/roughtime-udp-server.ts";
+export { SteadyClock } from "./time/steady-clock.ts";

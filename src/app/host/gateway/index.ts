@@ -18,7 +18,6 @@ export { logRoutes } from "./api/log-routes.ts";
 export { messageRoutes } from "./api/message-routes.ts";
 export { type NeighbourHost, neighbourRoutes } from "./api/neighbour-routes.ts";
 export { skipRoute } from "./api/skip-route.ts";
-export { heightAt } from "./files/pinned.ts";
 export { signResponse } from "./files/sign-response.ts";
 export type { ServedTakedowns, SigningKey, TreeHost } from "./files/tree-host.ts";
 export { treeRoutes } from "./files/tree-routes.ts";

@@ -7,6 +7,8 @@ export { backupSymptoms } from "./backup-age.ts";
 export { CachedTask } from "./cached-task.ts";
 export type { DiskUse } from "./disk-trend.ts";
 export { DiskTrend, fullestVolume } from "./disk-trend.ts";
+export { FindingLog } from "./finding-log.ts";
+export { descriptorSymptoms, inodeSupply } from "./machine-limits.ts";
 export { storeAccessError } from "./store-access.ts";
 export { StoreParts } from "./store-parts.ts";
 export { WriterProbe } from "./writer-probe.ts";

@@ -298,9 +298,9 @@ export const timeFeature: Feature<{
   /** Only writers have one: order time does not depend on the clocks of readers. */
   readonly clocks: ClockWatch | undefined;
 }> = {
-  open: ({ host: { nodeKey, verifier }, storage, writer }) => ({
-    roughtime: new RoughtimeService({ nodeKey }),
-    clocks: writer && new ClockWatch({ ...storage, verifier }),
+  open: ({ host: { nodeKey, verifier, clock }, storage, writer }) => ({
+    roughtime: new RoughtimeService({ nodeKey, ...(writer && { nowMs: () => clock.nowMs() }) }),
+    clocks: writer && new ClockWatch({ ...storage, verifier, clock }),
   }),
   services: ({ clocks }) => (clocks === undefined ? [] : [clocks]),
   routes: (server, current) => timeRoute(server, () => current().roughtime),

@@ -6,7 +6,7 @@ import type { PendingReport } from "../../shared/api/index.ts";
 import { debianTrace } from "../../shared/static-layout/index.ts";
 import { version } from "../config/index.ts";
 import { Offers } from "../content/index.ts";
-import { type GatewayHost, heightAt, type NeighbourHost } from "../gateway/index.ts";
+import type { GatewayHost, NeighbourHost } from "../gateway/index.ts";
 import { signingKeyOf } from "../signing/index.ts";
 import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";
@@ -114,8 +114,7 @@ function treeAccess({
   const { immutable } = config.http;
   const matches = excludedBy(immutable.map((pattern) => ({ action: "exclude", pattern })));
   return {
-    heightAt: (tsMs) =>
-      heightAt(tsMs, heads.servedHeight, (height) => archive.height(height)?.tsMs ?? 0),
+    heightAt: (tsMs) => archive.heightAt(tsMs, heads.servedHeight),
     delayed: (periodMs) => storedView(archive, heads, periodMs),
     // The names in `[http] names` are registers that hold a height.
     registerHeight: async (name) =>

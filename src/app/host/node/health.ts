@@ -6,8 +6,15 @@ import type { HostStatus } from "../../shared/api/index.ts";
 import type { HealthFinding, HostHealth, Symptom } from "../../shared/health/index.ts";
 import { conclusion, kindOfSymptom } from "../../shared/health/index.ts";
 import { loadRoleKeys } from "../committee/index.ts";
+import { splitEndpoint } from "../config/index.ts";
 import type { HealthSource } from "../gateway/index.ts";
-import { CachedTask, StoreParts, storeAccessError, WriterProbe } from "../monitor/index.ts";
+import {
+  CachedTask,
+  descriptorSymptoms,
+  StoreParts,
+  storeAccessError,
+  WriterProbe,
+} from "../monitor/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { guardFileName } from "./host-context.ts";
 import type { EpochContext } from "./roles/roles.ts";
@@ -55,10 +62,13 @@ export class HealthMonitor implements HealthSource {
     const isExplained = symptoms.map(kindOfSymptom).some((one) => one.stopsVotes && one.isUnready);
     if (isStalled && !isExplained)
       symptoms.push({ code: "ordering-stalled", evidence: "its messages are not being ordered" });
+    const { http } = this.#epoch.host.config;
     const health = {
       nowMs: Date.now(),
       symptoms: [...symptoms, ...upkeep],
       unreachable: this.#probe?.unreachable ?? [],
+      port: splitEndpoint(http.listen).port,
+      usesSendfile: http.sendfile,
     };
     return { ...hostStatus(this.#epoch, this.#use), health };
   }
@@ -100,6 +110,13 @@ export class HealthMonitor implements HealthSource {
   }
 
   async #storeSymptoms(): Promise<readonly Symptom[]> {
+    // Without a descriptor, every file would seem to be gone.
+    const descriptors = descriptorSymptoms();
+    if (descriptors.some(({ code }) => code === "descriptors-exhausted")) return descriptors;
+    return [...(await this.#fileSymptoms()), ...descriptors];
+  }
+
+  async #fileSymptoms(): Promise<readonly Symptom[]> {
     const { host, storage, writer } = this.#epoch;
     const member =
       writer && storage.network.writers.find(({ nodeKey }) => nodeKey === host.nodeKey.publicKey);

@@ -18,7 +18,7 @@ import { SodiumVerifier } from "../../../io/signatures/index.ts";
 import { DiskReserve } from "../../../io/storage/index.ts";
 import { ConfigError, parseHostGenesis } from "../../shared/genesis/index.ts";
 import { type Bandwidth, createBandwidth } from "../../shared/http/index.ts";
-import { lastEpochMarker } from "../committee/index.ts";
+import { lastEpochMarker, SteadyClock } from "../committee/index.ts";
 import {
   type Config,
   type Home,
@@ -76,6 +76,7 @@ export interface HostContext {
   readonly openState: StorageBackend["openState"];
   readonly reserve: DiskReserve;
   readonly disk: DiskTrend;
+  readonly clock: SteadyClock;
   /** By the monotonic clock. */
   readonly startedMs: number;
   readonly pinnedData: PinnedPath;
@@ -122,6 +123,7 @@ export async function openHostContext(
     log,
     verifier,
     openState,
+    clock: new SteadyClock(),
     metrics: createMetrics(),
     neighbours: new Neighbours({
       network,

@@ -7,6 +7,7 @@ import { type Service, Supervisor } from "../../shared/async/index.ts";
 import { ConfigError, splitsIn } from "../../shared/genesis/index.ts";
 import { RoughtimeUdpServer } from "../committee/index.ts";
 import { type Config, homeOf, isWildcardAddress, splitEndpoint } from "../config/index.ts";
+import { FindingLog } from "../monitor/index.ts";
 import { UploadService } from "../publishing/index.ts";
 import { RepositoryGuard, RepositorySearch } from "../repository-guard/index.ts";
 import { UploadLeases } from "../retention/index.ts";
@@ -178,6 +179,10 @@ class Host {
           ]),
       this.#catchUp,
       { start: () => this.#startEpoch(), stop: () => this.#epoch?.supervisor.stop() },
+      new FindingLog(
+        log,
+        async () => (await current().health.report({ isPrivate: true })).health.symptoms,
+      ),
       {
         start: () => neighbours.start(offeredUrl(config.http, urls().http)),
         stop: () => neighbours.stop(),

@@ -55,7 +55,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
       opinionsByName(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),
     note: symptoms[0]?.evidence ?? use(timeFeature).clocks?.note,
     lacksChangeList: has("change-list-missing"),
-    isDiskFull: has("disk-full"),
+    isDiskFull: (["disk-full", "volume-gone", "inodes-full"] as const).some(has),
     lacksRegisters: has("registers-missing"),
     upstream: reader?.upstream,
     version,

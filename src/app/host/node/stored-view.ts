@@ -1,14 +1,13 @@
 import { listingNames } from "../../../core/mirror/index.ts";
 import { DelayedView, expeditedTree } from "../../client/waiting-period/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import { heightAt } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 
 /** Returns what a waiting period selects now among the heights that this host serves. */
 export function storedView(archive: Archive, heads: Heads, periodMs: number): DelayedView {
   const { servedHeight: height, leaseS } = heads;
-  const timeOf = (other: number): number => archive.height(other)?.tsMs ?? 0;
+  const timeOf = (other: number): number => archive.publishedMs(other) ?? 0;
   const expedited = async (tree: string): Promise<readonly string[]> => {
     const record = archive.height(height);
     const entry = record && archive.entry(record, expeditedTree, [tree]);
@@ -17,7 +16,7 @@ export function storedView(archive: Archive, heads: Heads, periodMs: number): De
   };
   const newest = { height, leaseS, tsMs: timeOf(height) };
   return new DelayedView(
-    { newest, timeOf, expedited, heightAt: (tsMs) => heightAt(tsMs, height, timeOf) },
+    { newest, timeOf, expedited, heightAt: (tsMs) => archive.heightAt(tsMs, height) },
     periodMs,
   );
 }

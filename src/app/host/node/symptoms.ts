@@ -4,7 +4,7 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import type { Symptom } from "../../shared/health/index.ts";
 import { hasErasureFailed } from "../committee/index.ts";
 import type { DiskUse } from "../monitor/index.ts";
-import { backupSymptoms } from "../monitor/index.ts";
+import { backupSymptoms, inodeSupply } from "../monitor/index.ts";
 import type { Metrics } from "../telemetry/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { epochsFeature, logWitnessFeature, signingFeature } from "./features.ts";
@@ -24,9 +24,7 @@ const namedBytesMin = 100e6;
 /** Yields what keeps a host from following or voting, the most urgent first. */
 export function* progressSymptoms(epoch: EpochContext): Generator<Symptom> {
   const { host, storage, writer, reader } = epoch;
-  const disk = host.reserve.problem ?? storage.store.blobs.space.problem;
-  if (disk !== undefined)
-    yield { code: "disk-full", evidence: disk.replaceAll(host.home.dataDirectory, "data") };
+  yield* spaceSymptoms(epoch);
   const list = storage.fetcher.overdueList;
   if (list !== undefined)
     yield { code: "change-list-missing", evidence: `waits for the change list ${list}` };
@@ -46,6 +44,35 @@ export function* progressSymptoms(epoch: EpochContext): Generator<Symptom> {
     };
   else if (writer && host.registers.isMissingWrites)
     yield { code: "registers-missing", evidence: "lacks its registers" };
+}
+
+/** Why a host cannot store content. All three causes show as the same error. */
+function spaceSymptoms({ host, storage }: EpochContext): readonly Symptom[] {
+  const { problem, goneVolume } = storage.store.blobs.space;
+  const relative = (text: string): string => text.replaceAll(host.home.dataDirectory, "data");
+  if (goneVolume !== undefined)
+    return [
+      {
+        code: "volume-gone",
+        evidence: `${relative(goneVolume)} is unmounted, emptied, replaced or unreadable`,
+      },
+    ];
+  const full = host.reserve.problem ?? problem;
+  if (inodeSupply(host.home.dataDirectory) === "none")
+    return [
+      {
+        code: "inodes-full",
+        evidence: "its file system has no inodes left, so it can create no file",
+      },
+    ];
+  return full === undefined
+    ? []
+    : [
+        {
+          code: "disk-full",
+          evidence: relative(full).replace(/; its operator must.*|, and follows again.*/, ""),
+        },
+      ];
 }
 
 function writerSymptom(
@@ -81,14 +108,17 @@ function writerSymptom(
 
 /** Returns the faults of a host that still works. Strangers get no figures about its disk, and nothing about backups. */
 export async function upkeepSymptoms(
-  { host, storage, writer }: EpochContext,
+  epoch: EpochContext,
   use: FeatureLookup,
   { isPrivate }: { readonly isPrivate: boolean },
 ): Promise<readonly Symptom[]> {
+  const { host, storage, writer } = epoch;
   const symptoms = [
     ...diskSymptoms(host.disk.read(), await busiestWriter(storage.metrics), isPrivate),
     ...(await contentSymptoms(storage.store.blobs)),
   ];
+  if (inodeSupply(host.home.dataDirectory) === "low")
+    symptoms.push({ code: "disk-low", evidence: "its file system is running out of inodes" });
   if (use(epochsFeature).snapshots.isMissing)
     symptoms.push({ code: "snapshot-missing", evidence: "has no snapshot of this epoch's state" });
   if (hasErasureFailed(host.home.keysDirectory))
@@ -99,28 +129,37 @@ export async function upkeepSymptoms(
       code: "signatures-unchecked",
       evidence: `files may still lack signatures in ${unchecked}`,
     });
-  const { leaseS } = storage.heads;
-  const ageS = Math.round(Date.now() / 1000 - leaseS);
-  if (
-    leaseS > 0 &&
-    ageS > Math.max(staleLease.minS, staleLease.intervals * host.config.consensus.lease_every_s)
-  )
-    symptoms.push({
-      code: "state-stale",
-      evidence: `by its clock, a quorum last confirmed its state ${ageS} s ago`,
-    });
-  const aheadS = Math.round(((writer?.state.tsMs ?? 0) - Date.now()) / 1000);
-  if (aheadS > aheadMaxS)
-    symptoms.push({
-      code: "time-ahead",
-      evidence: `the network's time is ${aheadS} s ahead of its clock, and new signatures carry that time`,
-    });
+  symptoms.push(...timeSymptoms(epoch));
   const failing = use(logWitnessFeature).rows.flatMap(({ name, problem }) =>
     problem ? `the log witness ${name} has not cosigned: ${problem}` : [],
   );
   if (failing.length > 0) symptoms.push({ code: "witness-failing", evidence: failing.join("; ") });
   if (isPrivate && writer) symptoms.push(...(await backupSymptoms(host.home.keysDirectory)));
   return symptoms;
+}
+
+function* timeSymptoms({ host, storage, writer }: EpochContext): Generator<Symptom> {
+  const jumpS = Math.round((writer ? host.clock.ignoredMs : 0) / 1000);
+  if (jumpS > 0)
+    yield {
+      code: "clock-jumped",
+      evidence: `its clock has jumped ${jumpS} s ahead, and it goes on signing the time from before`,
+    };
+  const nowMs = Date.now() - 1000 * jumpS;
+  const { leaseS } = storage.heads;
+  const ageS = Math.round(nowMs / 1000 - leaseS);
+  const { minS, intervals } = staleLease;
+  if (leaseS > 0 && ageS > Math.max(minS, intervals * host.config.consensus.lease_every_s))
+    yield {
+      code: "state-stale",
+      evidence: `by its clock, a quorum last confirmed its state ${ageS} s ago`,
+    };
+  const aheadS = Math.round(((writer?.state.tsMs ?? 0) - nowMs) / 1000);
+  if (aheadS > aheadMaxS)
+    yield {
+      code: "time-ahead",
+      evidence: `the network's time is ${aheadS} s ahead of its clock, and new signatures carry that time`,
+    };
 }
 
 interface OrderedBytes {

@@ -1,5 +1,6 @@
 import { type Fault, fail, type PublicKey, type Result } from "../../../core/base/index.ts";
 import {
+  expiryText,
   hourMs,
   hourOf,
   listBytesMaxOf,
@@ -21,9 +22,14 @@ export function publisherRefusal(
   record: Parameters<typeof mayWrite>[1],
 ): Result<never> | undefined {
   if (submitFault !== undefined) return { ok: false, error: submitFault };
-  if (!mayWrite(state.policy, record, Math.max(state.tsMs, Date.now()))) {
+  const tsMs = Math.max(state.tsMs, Date.now());
+  if (!mayWrite(state.policy, record, tsMs)) {
     const key = record.publisher.slice(0, 16);
-    return fail("NOT_PERMITTED", `the key ${key}… may not write the tree "${record.tree}"`);
+    return fail(
+      "NOT_PERMITTED",
+      expiryText(state.policy, record.publisher, tsMs) ??
+        `the key ${key}… may not write the tree "${record.tree}"`,
+    );
   }
   const quota = quotaOf(state.policy, record.publisher);
   if (isOverQuota(state, record.publisher, quota))

@@ -6,7 +6,6 @@ import type { BlobStore, SizedBlob } from "../../../io/ports/index.ts";
 import type { CollectionReport } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
-import { heightAt } from "../gateway/index.ts";
 import { type HostStore, readOfferedSnapshot } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
@@ -82,8 +81,7 @@ export class GarbageCollector implements Service {
   #lastPublishedBefore(tsMs: number): number | undefined {
     const { archive, role, store } = this.#deps;
     if (role.state.commit.index < store.recoveredUntil) return undefined;
-    const timeOf = (height: number): number => archive.height(height)?.tsMs ?? tsMs;
-    return timeOf(heightAt(tsMs - 1, role.state.height, timeOf));
+    return archive.publishedMs(archive.heightAt(tsMs - 1, role.state.height)) ?? tsMs;
   }
 
   start(signal: AbortSignal): void {
@@ -167,11 +165,11 @@ export class GarbageCollector implements Service {
         "INCOMPLETE",
         "this host is still replaying its write-ahead log, which may reference any content; try again later",
       );
-    const timeOf = (height: number): number => archive.height(height)?.tsMs ?? 0;
-    const at = (tsMs: number): number => heightAt(tsMs, newest, timeOf);
+    const newestMs = archive.publishedMs(newest) ?? 0;
+    const at = (tsMs: number): number => archive.heightAt(tsMs, newest);
     const named = await readNamedHeights(this.#deps, role.state.height);
     const signedMs = Math.max(heads.leaseS * 1000, role.state.tsMs);
-    const timeline = { newest, newestMs: timeOf(newest), nowMs: this.#clock.now(signedMs), at };
+    const timeline = { newest, newestMs, nowMs: this.#clock.now(signedMs), at };
     // A clock that lags keeps heights for longer, but does not bring back those that are dropped.
     const byLocalClock = firstRetainedHeight(config.retain, { ...timeline, nowMs: Date.now() });
     const fromMin = Math.min(this.#deps.content.retainer.retained.from, byLocalClock);

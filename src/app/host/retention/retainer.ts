@@ -8,7 +8,6 @@ import {
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Need, PreviousDigest, PublishedFile, TakedownFilter } from "../content/index.ts";
-import { heightAt } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { MirroredTrees } from "./mirrored-trees.ts";
 import { encodeRetained, firstRetainedHeight, type RetainedHeights } from "./retention.ts";
@@ -79,13 +78,9 @@ export class Retainer {
   /** First height from which all heights are retained, by the current settings and time. */
   get firstRetained(): number {
     const newest = this.#newest();
-    const at = (tsMs: number): number => heightAt(tsMs, newest, (height) => this.#timeOf(height));
-    const newestMs = this.#timeOf(newest);
+    const at = (tsMs: number): number => this.#archive.heightAt(tsMs, newest);
+    const newestMs = this.#archive.publishedMs(newest) ?? 0;
     return firstRetainedHeight(this.#retain, { newest, newestMs, nowMs: Date.now(), at });
-  }
-
-  #timeOf(height: number): number {
-    return this.#archive.height(height)?.tsMs ?? 0;
   }
 
   /** Replaces the retained heights. From now on, the content of all others may be removed. */

@@ -85,4 +85,9 @@ export class LiveTree {
   changedMs(path: string): number {
     return new PathHistory(this.#deps.store.state, this.#name).latestMs(path);
   }
+
+  /** Whether a path last changed at a time that a reset has taken back. */
+  wasReset(path: string): boolean {
+    return new PathHistory(this.#deps.store.state, this.#name).wasReset(path);
+  }
 }

@@ -10,6 +10,7 @@ import {
   signatureFilePaths,
   signingRules,
   streamLeaves,
+  timeResets,
   writeRule,
 } from "../../../core/mirror/index.ts";
 import type { UnsignedReport } from "../../shared/api/index.ts";
@@ -146,7 +147,8 @@ export class Renewals {
     this.#jobs.set(name, { tree: job.tree, schedule });
     if (hasTimedOut) schedule.markTimedOut();
     if (isStale) schedule.markStale();
-    const now = { inputs: inputs.join("\n"), day, trees: this.#deps.role.state.trees };
+    const resets = timeResets((key) => this.#deps.store.state.get(key)).length;
+    const now = { inputs: [...inputs, resets].join("\n"), day, trees: this.#deps.role.state.trees };
     schedule.poll(now, (attempt) => this.#run(job, attempt));
   }
 

@@ -11,6 +11,9 @@ const signatureBytesMax = 8192;
 /** A larger file is not a `.narinfo`, bytes. */
 const narinfoBytesMax = 262_144;
 
+/** The formats whose verifiers refuse a signature from the future. */
+const datedForms: readonly KeyRule["rule"]["form"][] = ["openpgp", "pacman"];
+
 /** A file that lacks the signature that a rule requires. */
 export interface UnsignedFile {
   readonly path: string;
@@ -87,6 +90,7 @@ export class SignatureStatus {
     if (changedMs < liveTree.changedMs(path)) return false;
     if (rule.days !== undefined && changedMs < day * dayMs) return false;
     if (liveTree.isTakenDown(signaturePath)) return true;
+    if (datedForms.includes(rule.form) && liveTree.wasReset(signaturePath)) return false;
     // The signature may be by another key.
     const content = await this.#readSignature(signaturePath, leaf, rule.form);
     if (content === undefined) return signaturePath === path;

@@ -13,6 +13,7 @@ import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import { type HashReader, inclusionProof } from "../../../core/crypto/index.ts";
 import {
   type ConvictionRecord,
+  correctedMs,
   type Descent,
   DirectoryStore,
   type DueRecord,
@@ -34,6 +35,7 @@ import {
   type SkipLeaf,
   stateDigest,
   stateKeys,
+  timeResets,
 } from "../../../core/mirror/index.ts";
 import { nodesAlongPath, type PathProof, type Refounding } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
@@ -56,6 +58,17 @@ export type PinnedTrees = Pick<HeightRecord, "height" | "trees" | "tsMs">;
 /** The fields that a state leaf commits to, and the time at which its height was published. */
 type StateFields = Pick<HeightRecord, "height" | "trees" | "policy" | "tsMs">;
 type StateAtLeaf = StateFields & { readonly leafIndex: number };
+
+/** Returns the last number up to `to` that passes a test, or `from`. All numbers before one that passes must pass. */
+function lastWhere(from: number, to: number, passes: (n: number) => boolean): number {
+  let [low, high] = [from, to];
+  while (low < high) {
+    const middle = Math.ceil((low + high) / 2);
+    if (passes(middle)) low = middle;
+    else high = middle - 1;
+  }
+  return low;
+}
 
 /** Reads history from the state store: heights, checkpoints, proofs, outcomes of updates and convictions. */
 export class Archive {
@@ -340,6 +353,23 @@ export class Archive {
   /** Follows `TREE/path` through as many directories as exist. */
   descend(record: PinnedTrees, path: readonly string[]): Descent {
     return descend(this.directories, record.trees, path);
+  }
+
+  /** Returns when a height was published, corrected for later resets of order time; `undefined` if it is not stored. */
+  publishedMs(height: number): number | undefined {
+    const record = this.height(height);
+    return (
+      record &&
+      correctedMs(
+        timeResets((key) => this.#state.get(key)),
+        record,
+      )
+    );
+  }
+
+  /** Returns the last of the heights up to `newest` that was published at or before a time, or 0. */
+  heightAt(tsMs: number, newest: number): number {
+    return lastWhere(0, newest, (height) => (this.publishedMs(height) ?? 0) <= tsMs);
   }
 
   /** Returns the order time, milliseconds, at which a path last changed as of `height`. */

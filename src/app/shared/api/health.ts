@@ -9,7 +9,8 @@ import { parseObject } from "./parse.ts";
 export const hostHealthEndpoint: Endpoint<{ readonly mode: "known" | "probe" }, JsonObject> = {
   method: "GET",
   route: "/.smalti/status.json",
-  url: ({ mode }) => `/.smalti/status.json?health=${mode}`,
+  // The time gets the request past a cache that ignores Cache-Control.
+  url: ({ mode }) => `/.smalti/status.json?health=${mode}&at=${Date.now()}`,
   replyBytesMax: () => 65_536,
   parse: parseObject,
 };

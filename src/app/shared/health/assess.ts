@@ -126,9 +126,16 @@ const stopsVotes = (symptoms: readonly Symptom[]): boolean =>
   symptoms.some((one) => kindOfSymptom(one).stopsVotes);
 
 function* describeHost(
-  { name, report, symptoms }: SeenHost,
+  { name, report, symptoms, isLate }: SeenHost,
   height: number,
 ): Generator<HealthFinding> {
+  if (isLate === true)
+    yield conclusion(
+      "host-slow",
+      `${name} runs, but took more than six seconds to respond`,
+      "its machine, or this one, is busy: reduce the load, or give the host more CPU time and memory (see: top)",
+      name,
+    );
   for (const symptom of symptoms) yield symptomFinding(name, symptom);
   if (report.health === undefined)
     yield conclusion(
@@ -163,7 +170,11 @@ function* quorumFindings(
   writers: readonly SeenHost[],
 ): Generator<HealthFinding> {
   const able = writers.filter(({ symptoms }) => !stopsVotes(symptoms)).length;
-  const count = `${able} of ${n} writers can order and store updates, and the quorum is ${quorum}`;
+  const running =
+    writers.length > able
+      ? `${writers.length} of ${n} writers run, and ${able}`
+      : `${able} of ${n} writers`;
+  const count = `${running} can order and store updates; the quorum is ${quorum}`;
   const next = "cure the warnings about the writers";
   const recover = `${next}; if their addresses have changed, list the new ones as [[peer]] on each host; if they are lost for good: smalti epoch refound --help`;
   if (writers.length === 0)
@@ -173,7 +184,11 @@ function* quorumFindings(
       `if the committee may have changed, name any running host with --from; otherwise ${recover}`,
     );
   else if (able < quorum)
-    yield conclusion("publishing-halted", `nothing new can be published: ${count}`, recover);
+    yield conclusion(
+      "publishing-halted",
+      `downloads still work, but nothing new can be published: ${count}`,
+      recover,
+    );
   else if (able === quorum && able < n)
     yield conclusion("no-spare-writer", `one more failure stops publishing: ${count}`, next);
 }

@@ -1,5 +1,7 @@
+import { curesOfAddress } from "./unreachable.ts";
+
 /**
- * - `problem`: publishing is impossible, or data is at risk.
+ * - `problem`: publishing is impossible, downloads fail, or data is at risk.
  * - `warning`: something is broken, and the network tolerates it.
  * - `unknown`: something could not be probed.
  * - `note`: worth knowing; it does not change the verdict.
@@ -28,6 +30,8 @@ export interface HealthFinding {
 
 interface SymptomKind {
   readonly cure: string;
+  /** Better cures for the system's errors that the evidence names. */
+  readonly curesByError?: readonly (readonly [RegExp, string])[];
   /** Whether a writer with it does not count towards a quorum. */
   readonly stopsVotes?: true;
   /** Whether it fails `/readyz`. */
@@ -37,19 +41,49 @@ interface SymptomKind {
 }
 
 const out = { stopsVotes: true, isUnready: true } as const;
-const addSpace = "on that host, add space, or lower [retain] heights and run: smalti gc";
+const addSpace =
+  'on that host, add space, or delete other files on that disk; to drop old versions, which are all kept by default, set [retain] heights = "1" or another number, restart the host, and run: smalti gc';
+const addInodes =
+  "on that host, delete files on that file system (see: df -i), or move data/ to one with more inodes";
+const republish =
+  "if no other host has the files, publish them again: smalti publish DIR TREE --checksum";
+/** What to do about files that a host cannot read. */
+export const lostContentCure: string = `on that host, run: smalti fsck --repair; ${republish}`;
+/** What to do about a process without file descriptors. */
+export const descriptorCure: string =
+  "on that host, raise the limit of open files to 65536 (systemd: LimitNOFILE; a shell: ulimit -n), and restart it";
+const writeCures = [
+  [/EROFS/, "on that host, repair that file system if it has errors, and remount it read-write"],
+  [/EDQUOT|-122/, "on that host, raise the disk quota of its user"],
+  [/EFBIG/, "on that host, raise the limit on the size of files (ulimit -f), and restart it"],
+  [/EIO|ESTALE/, "on that host, check the disk or the network mount (see: dmesg), and restart it"],
+  [/E[MN]FILE/, descriptorCure],
+] as const;
 const backUp = "back up config/ of that host, and record it there: touch config/backed-up";
 
 /** What a host can report about itself. The cure is never the host's own text. */
 const symptomKinds = {
-  "disk-full": { stopsVotes: true, cure: `${addSpace}; mount a volume that is absent` },
+  "disk-full": { stopsVotes: true, cure: addSpace },
+  "inodes-full": { stopsVotes: true, cure: addInodes },
+  "descriptors-exhausted": { stopsVotes: true, cure: descriptorCure },
+  "volume-gone": {
+    stopsVotes: true,
+    cure: `on that host, mount that volume again, and restart the host; if its files were deleted instead, stop what deletes them, create an empty file .volume in that directory, restart the host, and run: smalti fsck --repair; ${republish}`,
+  },
   "store-incomplete": {
     stopsVotes: true,
     cure: "on that host, mount or restore what is gone, and restart it; if it is the only writer, first copy its trees: smalti get TREE",
+    curesByError: [
+      [
+        /KEY_UNSAFE/,
+        "on that host, make its user the owner of config/keys, and run: chmod 600 config/keys/*",
+      ],
+    ],
   },
   "store-unwritable": {
     stopsVotes: true,
     cure: "on that host, give its user write access to all of data/, or repair or remount that volume",
+    curesByError: writeCures,
   },
   "keys-unwritable": {
     cure: "on that host, give its user write access to config/keys, or remount it",
@@ -60,13 +94,14 @@ const symptomKinds = {
   "snapshot-missing": {
     cure: "remove the cause that the log of that host names; then run: smalti epoch end",
   },
-  "disk-low": { cure: addSpace },
+  "disk-low": { cure: addSpace, curesByError: [[/inodes/, addInodes]] },
+  "descriptors-low": { cure: descriptorCure },
   "change-list-missing": {
     stopsVotes: true,
     cure: "if no other host has it, restore data/blobs/packs on that host",
   },
   "content-damaged": {
-    cure: "on that host, run: smalti fsck --repair; if no host has the files: smalti publish DIR TREE --checksum",
+    cure: lostContentCure,
   },
   "bucket-failing": {
     cure: "on that host, correct [blobs] s3, its credentials or their rights; for the cause, run: smalti blobs show",
@@ -95,14 +130,18 @@ const symptomKinds = {
   },
   "no-source": {
     ...out,
-    cure: "on that host, list a reachable host in [sync] from, or open the firewall to its sources",
+    cure: "start the sources of that host; otherwise list a reachable host in its [sync] from and restart it, or open the firewall to its sources",
+    curesByError: curesOfAddress,
   },
   "source-invalid": { cure: "on that host, remove that source from [sync] from" },
   "state-stale": {
     cure: "if the writers are healthy, correct the clock of that host, or list a current host in its [sync] from",
   },
   "time-ahead": {
-    cure: "synchronise the clock of that host; if it is right, wait that long, since the network's time never goes back",
+    cure: "synchronise the clock of that host; if it is right, run: smalti epoch reset-time",
+  },
+  "clock-jumped": {
+    cure: "correct the clock of that host; if its new time is the right one, restart the host",
   },
   "witness-failing": {
     cure: "start the witness, or correct its clock, or its line in the file of [log_witnesses] policy",
@@ -127,6 +166,17 @@ const conclusionKinds = {
   "update-stuck": ["problem", "confirmed"],
   "writer-offence": ["problem", "confirmed"],
   "execution-skipped": ["problem", "verified"],
+  "downloads-fail": ["problem", "verified"],
+  "index-refused": ["problem", "verified"],
+  "network-time-ahead": ["problem", "verified"],
+  "url-faulty": ["warning", "verified"],
+  "index-doubtful": ["warning", "verified"],
+  "mirror-behind": ["warning", "verified"],
+  "upload-refused": ["warning", "verified"],
+  "host-slow": ["warning", "verified"],
+  "serve-failing": ["warning", "verified"],
+  "grant-expired": ["warning", "verified"],
+  "key-unusable": ["warning", "verified"],
   "no-spare-writer": ["warning", "reported"],
   "host-unreachable": ["warning", "verified"],
   "host-mismatch": ["warning", "verified"],
@@ -141,6 +191,9 @@ const conclusionKinds = {
   "releases-differ": ["warning", "reported"],
   "protocol-old": ["warning", "confirmed"],
   "not-probed": ["unknown", "verified"],
+  "mirror-copying": ["note", "verified"],
+  "grant-ending": ["note", "verified"],
+  "key-absent": ["note", "verified"],
   "algorithm-old": ["note", "verified"],
   "secret-doubtful": ["note", "confirmed"],
   "execution-skipped-earlier": ["note", "verified"],
@@ -170,7 +223,8 @@ export const kindOfSymptom = ({ code }: Symptom): SymptomKind => symptomKinds[co
 
 /** Turns a host's report into a finding. */
 export function symptomFinding(host: string, symptom: Symptom): HealthFinding {
-  const { severity = "warning", cure: next } = kindOfSymptom(symptom);
+  const { severity = "warning", cure, curesByError } = kindOfSymptom(symptom);
+  const next = curesByError?.find(([error]) => error.test(symptom.evidence))?.[1] ?? cure;
   return {
     code: symptom.code,
     severity,
@@ -205,7 +259,7 @@ const rankOf = ({ severity }: HealthFinding): number => Object.keys(verdicts).in
 
 /** Commands whose effect a quorum must order. */
 const orderedCommand =
-  /smalti (member (?!plan|ls)|epoch (end|upgrade|switch)|publish |publisher (?!ls)|key (?!ls|show)|embargo (?!ls)|opinion appeal)/;
+  /smalti (member (?!plan|ls)|epoch (end|upgrade|switch|reset-time)|publish |publisher (?!ls)|key (?!ls|show)|embargo (?!ls)|opinion appeal)/;
 
 /** Keeps the steps of a cure up to the first one that needs a quorum. */
 function withoutQuorum(finding: HealthFinding): HealthFinding {

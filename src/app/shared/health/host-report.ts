@@ -9,6 +9,23 @@ export interface HostHealth {
   readonly symptoms: readonly Symptom[];
   /** The writers whose HTTP port it could not reach at its last probe. */
   readonly unreachable: readonly string[];
+  /** The port of `[http] listen`, on which an observer may bypass its proxy. */
+  readonly port?: number;
+  readonly usesSendfile?: boolean;
+}
+
+/** A host whose home is on this machine. */
+export interface LocalHost {
+  readonly home: string;
+  /** Whether the command runs in that home, and not above it. */
+  readonly isOwn: boolean;
+  /** `undefined` if this user cannot read it. */
+  readonly nodeKey: string | undefined;
+  /** `[http] external`, and the URL that bypasses a proxy. */
+  readonly publicUrl: string | undefined;
+  readonly ownUrl: string;
+  /** Examines its process and its files, to say why it does not respond there. */
+  readonly explainSilence: () => Promise<{ readonly why: string; readonly next: string }>;
 }
 
 /** A host's text ends up in a report, beside commands, and must not add lines to it. */
@@ -45,6 +62,8 @@ function reportSchema() {
           v.maxLength(32),
         ),
         unreachable: names,
+        port: v.optional(v.pipe(natural, v.maxValue(65_535))),
+        usesSendfile: v.optional(v.boolean()),
       }),
     ),
   });
@@ -62,6 +81,8 @@ export interface HostObservation {
   readonly atMs: number;
   /** Why there is none. */
   readonly failure?: string;
+  /** Whether it responded only to a second request, with a longer timeout. */
+  readonly isLate?: boolean;
 }
 
 /** Reads an untrusted status that has just arrived. */

@@ -16,12 +16,15 @@ export type {
 export {
   bySeverity,
   conclusion,
+  descriptorCure,
   findingLabel,
   healthVerdict,
   isConclusionCode,
   isSymptomCode,
   kindOfSymptom,
+  lostContentCure,
   symptomFinding,
 } from "./catalogue.ts";
-export type { HostHealth, HostObservation } from "./host-report.ts";
+export type { HostHealth, HostObservation, LocalHost, SelfReport } from "./host-report.ts";
 export { observation, oneLine } from "./host-report.ts";
+export { curesOfAddress, unreachableCure } from "./unreachable.ts";

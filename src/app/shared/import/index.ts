@@ -9,7 +9,8 @@
  */
 
 export { compressionSuffixes, readIndex } from "./apt/apt-index.ts";
-export { unverifiedText } from "./apt/apt-signature.ts";
+export { gpgvFault, unverifiedText } from "./apt/apt-signature.ts";
+export { fieldOf, linesOf, type Stanza, stanzasOf } from "./apt/deb822.ts";
 export { strongestHash } from "./download.ts";
 export { authorizationOf, withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";

@@ -1,3 +1,4 @@
+import { limits } from "../../../core/base/index.ts";
 // The indices of apt.
 
 import { posix } from "node:path";
@@ -94,15 +95,24 @@ async function writeSuite(
   const hasNewKind = [...edits.values()].some((edit) =>
     [...edit.keys()].some((path) => !firstVersionPath.test(path)),
   );
-  if (hashed.length > 0 || !(await draft.entry(`dists/${name}/Release`)))
+  if (
+    hashed.length > 0 ||
+    isFromFuture(suite, draft) ||
+    !(await draft.entry(`dists/${name}/Release`))
+  )
     await writeRelease(name, { ...suite, files, version: hasNewKind ? 2 : suite.version }, draft);
   return hashed;
 }
 
+/** Whether a wrong clock has dated a suite. apt has refused that `Release`. */
+const isFromFuture = ({ dateS }: Suite, { timeS }: RepositoryDraft): boolean =>
+  1000 * (dateS - timeS) > limits.clockAheadMs;
+
 /** Writes a `Release`, and deletes the signatures of the last one. */
 async function writeRelease(name: string, suite: Suite, draft: RepositoryDraft): Promise<void> {
   // apt ignores a Release with an earlier date than the one that it has.
-  const text = releaseText({ ...suite, dateS: Math.max(draft.timeS, suite.dateS) });
+  const dateS = Math.max(draft.timeS, isFromFuture(suite, draft) ? 0 : suite.dateS);
+  const text = releaseText({ ...suite, dateS });
   await draft.write(`dists/${name}/Release`, Buffer.from(text));
   for (const path of signatureNames.map((one) => `dists/${name}/${one}`))
     if (await draft.entry(path)) await draft.write(path, undefined);

@@ -9,6 +9,7 @@ export { whyUnsignable } from "./dry-run.ts";
 export { extendsSignatures, readSignatureFile } from "./kept-signatures.ts";
 export { certificateMessage, fingerprintOf, openpgpKey } from "./openpgp.ts";
 export { dearmour, FieldReader, readPackets, readSignaturePacket } from "./openpgp-packets.ts";
+export { isValidSignature } from "./release-signatures.ts";
 export { isSignedBy, noteLine, publicKeyFormatters } from "./signature-formats.ts";
 export { type SignedChanges, signFiles, signingWeight } from "./signed-files.ts";
 export { CancelledError, isUnsignable, type NamedKey, type Signing } from "./signing.ts";

@@ -28,7 +28,10 @@ export class FieldReader {
 }
 
 /** Decodes all blocks of a kind in ASCII armour (RFC 9580, section 6.2). */
-export function dearmour(text: string, kind: "SIGNATURE" | "PRIVATE KEY BLOCK"): Uint8Array {
+export function dearmour(
+  text: string,
+  kind: "SIGNATURE" | `${"PRIVATE" | "PUBLIC"} KEY BLOCK`,
+): Uint8Array {
   const blocks = text.split(`-----BEGIN PGP ${kind}-----`).slice(1);
   return Buffer.concat(
     blocks.flatMap((block) => {
@@ -73,6 +76,8 @@ export interface SignaturePacket {
   readonly subpackets: ReadonlyMap<number, Uint8Array>;
   /** The first two bytes of the signed digest. */
   readonly digestPrefix: Uint8Array;
+  /** The integers of the signature. */
+  readonly integers: Uint8Array;
 }
 
 /** Parses the body of a signature packet; `undefined` unless it has version 4. Throws KEY_MALFORMED. */
@@ -81,12 +86,13 @@ export function readSignaturePacket(body: Uint8Array): SignaturePacket | undefin
   const [version, type = 0, , hashId = 0] = fields.take(4);
   if (version !== 4) return undefined;
   const readArea = (): Uint8Array => fields.take(readBigEndian(fields.take(2)));
-  const [hashed] = [readArea(), readArea()];
+  const [hashed, unhashed] = [readArea(), readArea()];
   const subpackets = new Map<number, Uint8Array>();
   for (const area = new FieldReader(hashed); !area.isAtEnd;) {
     const field = area.take(readLength(area));
     subpackets.set((field[0] ?? 0) & 0x7f, field.subarray(1));
   }
   const head = body.subarray(0, 6 + hashed.length);
-  return { body, type, hashId, head, subpackets, digestPrefix: fields.take(2) };
+  const integers = body.subarray(head.length + 2 + unhashed.length + 2);
+  return { body, type, hashId, head, subpackets, digestPrefix: fields.take(2), integers };
 }

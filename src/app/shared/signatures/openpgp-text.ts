@@ -1,4 +1,4 @@
-import { trimEndChars } from "../../../core/base/index.ts";
+import { limits, trimEndChars } from "../../../core/base/index.ts";
 import { UnsignableError } from "./signature-format.ts";
 
 /** Decodes a file as Latin-1, which preserves every byte whatever the real encoding is. Throws UNSIGNABLE. */
@@ -74,6 +74,17 @@ function withField(text: string, name: string, value: string): string {
 const daySeconds = 86_400;
 const dateOf = (timeS: number): string =>
   new Date(timeS * 1000).toUTCString().replace("GMT", "UTC");
+
+/**
+ * Sets a `Date` that is far ahead of `timeS` to that time, since apt would refuse it. All writers must decide alike, so
+ * only the form that repository tools write counts.
+ */
+export function withDateUpTo(text: string, timeS: number): string {
+  const [, date = ""] =
+    /^Date: (\w{3}, \d\d \w{3} \d{4} [\d:]{8}) (UTC|GMT|\+0000)$/m.exec(text) ?? [];
+  const isAhead = Date.parse(`${date} GMT`) > 1000 * timeS + limits.clockAheadMs;
+  return isAhead ? withField(text, "Date", dateOf(timeS)) : text;
+}
 
 /**
  * Returns the lower-case names of the fields; `undefined` unless the text is one paragraph of fields. The grammar is so

@@ -1,5 +1,12 @@
 import { createHash } from "node:crypto";
-import { concatBytes, trimEndChars, utf8 } from "../../../core/base/index.ts";
+import {
+  concatBytes,
+  type PublicKey,
+  readBigEndian,
+  trimEndChars,
+  utf8,
+} from "../../../core/base/index.ts";
+import { Ed25519Verifier } from "../../../core/crypto/index.ts";
 import { signatureFilePaths } from "../../../core/mirror/index.ts";
 import { readSignatureFile, type SignatureFile } from "./kept-signatures.ts";
 import {
@@ -16,6 +23,7 @@ import {
   dashEscaped,
   decodeLatin1,
   encodeLatin1,
+  withDateUpTo,
   withValidity,
 } from "./openpgp-text.ts";
 import {
@@ -61,8 +69,10 @@ export const signRelease: SignatureFormat = async function* (file, signatory) {
       file.path,
       "apt prefers InRelease, which would lack the signature that Release.gpg has; also create InRelease, with gpg --clearsign",
     );
+  // A kept signature covers the date.
+  const lasting = signatory.capsDates && !inline.text ? withDateUpTo(text, timeS) : text;
   const first = cleartextSignature(
-    days === undefined ? text : withValidity({ path: file.path, text }, days, timeS),
+    days === undefined ? lasting : withValidity({ path: file.path, text }, days, timeS),
     inline,
     signatory,
   );
@@ -163,4 +173,26 @@ function detachedSignature(release: string, kept: Kept, signatory: Signatory): P
   const isText = kept.signatures[0]?.type === types.text;
   const content = encodeLatin1(isText ? release.replace(/\r?\n/g, "\r\n") : release);
   return signatureBlock({ content, type: isText ? types.text : types.binary }, kept, signatory);
+}
+
+/** Whether a signature file has a valid signature by an Ed25519 key. `detached` is what it covers, unless it has a text. */
+export function isValidSignature(
+  { text, signatures }: SignatureFile,
+  detached: Uint8Array | undefined,
+  key: PublicKey,
+): boolean {
+  const content = text ?? Buffer.from(detached ?? []).toString("latin1");
+  const asText =
+    text === undefined
+      ? encodeLatin1(content.replace(/\r?\n/g, "\r\n"))
+      : canonical(encodeLatin1(text));
+  return signatures.some(({ type, hashId, head, integers }) => {
+    const hash = createHash(hashNames[hashId] ?? "SHA512");
+    hash.update(type === types.text ? asText : encodeLatin1(content)).update(trailerOf(head));
+    const length = Math.ceil(readBigEndian(integers.subarray(0, 2)) / 8);
+    const halves = [integers.subarray(2, 2 + length), integers.subarray(4 + length)];
+    if (halves.some((half) => half.length > 32)) return false;
+    const padded = halves.flatMap((half) => [new Uint8Array(32 - half.length), half]);
+    return new Ed25519Verifier().verify(key, hash.digest(), concatBytes(padded));
+  });
 }

@@ -24,6 +24,8 @@ export interface Signatory {
   readonly days?: number | undefined;
   /** Whether to write the bytes of protocol versions 1 to 3, on which writers of earlier releases must agree. */
   readonly isLegacy?: boolean;
+  /** Whether a date in the signed text that is far ahead of `timeS` is replaced. */
+  readonly capsDates?: boolean;
 }
 
 /** The files that signing produces, by path. `undefined` marks a file that must not exist. */

@@ -267,6 +267,7 @@ function startJob(
     timeS: context.signatureTimeS(path),
     days,
     isLegacy: !hasRule("revisedSignatures", context),
+    capsDates: hasRule("timeResets", context),
   };
   const isRewritten =
     !isEmbedded(file) && context.rulesOn(path).some(({ rule }) => rule.form === "nix");

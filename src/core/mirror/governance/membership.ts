@@ -33,6 +33,7 @@ import {
   changeRecordShape,
   changeRecordValue,
   type EpochConfiguration,
+  endsEpoch,
   type FreshKeys,
   isImmediate,
   isJoinRequestSigned,
@@ -184,13 +185,18 @@ export function decide(
   if (isImmediate(change)) return ok({ kind: "done", membership: after, change });
   const planned = change.kind === "end-epoch" ? after : plan(after, { id, change });
   // Without administrators, no other change could end the epoch.
-  if (change.kind !== "end-epoch" && view.configuration.administrators.length > 0)
+  if (!endsEpoch(change) && view.configuration.administrators.length > 0)
     return ok({ kind: "planned", membership: planned });
   const next = nextEpoch(planned, view);
   if (!next.ok) return ok({ kind: "refused", membership: after, fault: next.error });
   const endingMs = after.endingMs ?? view.tsMs;
   return ok({ kind: "planned", membership: { ...planned, endingMs } });
 }
+
+const version6Changes: Partial<Record<CommitteeChange["kind"], Parameters<typeof hasRule>[0]>> = {
+  budget: "commitBudget",
+  "reset-time": "timeResets",
+};
 
 function preconditionFault(change: CommitteeChange, view: EpochView): Result<never> | undefined {
   if (!hasProofOfPossession(change, view))
@@ -199,7 +205,8 @@ function preconditionFault(change: CommitteeChange, view: EpochView): Result<nev
     return fail("NOT_SUPPORTED", "this needs protocol version 2; run: smalti epoch upgrade");
   if (change.kind === "grant" && change.replaces && !hasRule("conditionalGrants", view))
     return fail("NOT_SUPPORTED", "this needs protocol version 5; run: smalti epoch upgrade");
-  if (change.kind === "budget" && !hasRule("commitBudget", view))
+  const rule = version6Changes[change.kind];
+  if (rule !== undefined && !hasRule(rule, view))
     return fail("NOT_SUPPORTED", "this needs protocol version 6; run: smalti epoch upgrade");
   const quorum = quorumOf(view.configuration.faults);
   if (change.kind === "upgrade" && supportersOf(change, view).length < quorum)
@@ -412,7 +419,7 @@ export interface EpochLeaf {
   readonly configuration: Digest;
   /** The last commit of the epoch that ends. */
   readonly commit: { readonly index: number; readonly digest: Digest };
-  /** Order time of that commit, milliseconds. */
+  /** Order time at which the next epoch begins, milliseconds: that of the commit, unless it is reset. */
   readonly tsMs: number;
 }
 

@@ -7,6 +7,8 @@
 // - `PATH/`, at the height of a part: the part changed PATH. The value names the stage by the height that opened it.
 // - `/HEIGHT`, at the height of a switch: the time of the switch of that stage.
 // - the empty path, at the height of a switch: the tree was empty before, so every path changed.
+//
+// A reset of order time rewrites none of this. Earlier entries are corrected as they are read.
 
 import {
   assert,
@@ -18,6 +20,7 @@ import {
 } from "../../base/index.ts";
 import { hashedPath, stateKeys } from "../keys.ts";
 import type { Stage } from "../staging/stage.ts";
+import { correctedMs, type TimeReset, timeResets } from "../time-resets.ts";
 import type { ChangeList } from "./changes.ts";
 
 /** The store of a batch, and the height and order time of an update. */
@@ -27,10 +30,19 @@ export interface HistoryWriter {
   readonly at: { readonly tsMs: number; readonly height: number };
 }
 
+/** The key for the time of a path's last change. The times from before a reset are left behind. */
+function lastChangeKey(hashed: string, resets: readonly TimeReset[]): string {
+  return stateKeys.lastChange(resets.length === 0 ? hashed : `${hashed}/${resets.length}`);
+}
+
+/** Returns how many resets preceded the entry with a key of {@link lastChangeKey}. */
+export const resetsBefore = (key: string): number => Number(key.split("/")[2]);
+
 /** The earliest time that the next change of a hashed path may get. */
-function floorOf(hashed: string, get: HistoryWriter["get"]): number {
-  const latest = get(stateKeys.lastChange(hashed));
-  return latest === undefined ? 0 : (Math.floor(readBigEndian(latest) / 1000) + 1) * 1000;
+function floorOf(hashed: string, get: HistoryWriter["get"], resets: readonly TimeReset[]): number {
+  const stamp = get(lastChangeKey(hashed, resets));
+  const latestMs = stamp === undefined ? resets.at(-1)?.tsMs : readBigEndian(stamp);
+  return latestMs === undefined ? 0 : (Math.floor(latestMs / 1000) + 1) * 1000;
 }
 
 /** Records when each path of a published list changed. */
@@ -39,16 +51,17 @@ export function* recordingHistory(
   { get, put, at: { tsMs, height } }: HistoryWriter,
 ): Steps<void> {
   assert(height > 0, "what is published has a height");
-  const earliestMs = Math.max(tsMs, floorOf(hashedPath(tree, ""), get));
+  const resets = timeResets(get);
+  const earliestMs = Math.max(tsMs, floorOf(hashedPath(tree, ""), get, resets));
   let stamp = bigEndian(tsMs, 6);
   for (const { path } of changes) {
     yield 1;
     const hashed = hashedPath(tree, path);
-    const atMs = Math.max(earliestMs, floorOf(hashed, get));
+    const atMs = Math.max(earliestMs, floorOf(hashed, get, resets));
     // Nearly all paths of a list change at the same time, so they share one stamp.
     if (readBigEndian(stamp) !== atMs) stamp = bigEndian(atMs, 6);
     put(stateKeys.history(hashed, height), stamp);
-    put(stateKeys.lastChange(hashed), stamp);
+    put(lastChangeKey(hashed, resets), stamp);
   }
 }
 
@@ -60,9 +73,10 @@ export function* recordingPart(
   const reference = concatBytes([Uint8Array.of(1), bigEndian(part.opened, 6)]);
   // Hosts may have removed the times that are past, so those must not affect the result.
   let floorMs = at.tsMs;
+  const resets = timeResets(get);
   for (const { path } of part.changes) {
     yield 1;
-    floorMs = Math.max(floorMs, floorOf(hashedPath(part.tree, path), get));
+    floorMs = Math.max(floorMs, floorOf(hashedPath(part.tree, path), get, resets));
     if (part.isListed)
       put(stateKeys.history(hashedPath(part.tree, `${path}/`), at.height), reference);
   }
@@ -78,9 +92,10 @@ const switchLeadMsMax = 5000;
 /** Records that the parts of a stage take effect. */
 export function recordSwitch(tree: string, stage: Stage, { get, put, at }: HistoryWriter): void {
   const whole = hashedPath(tree, "");
-  const earliestMs = Math.max(at.tsMs, stage.floorMs, floorOf(whole, get));
+  const resets = timeResets(get);
+  const earliestMs = Math.max(at.tsMs, stage.floorMs, floorOf(whole, get, resets));
   const stamp = bigEndian(Math.min(earliestMs, at.tsMs + switchLeadMsMax), 6);
-  put(stateKeys.lastChange(whole), stamp);
+  put(lastChangeKey(whole, resets), stamp);
   // Tells lookups that the tree has had a switch. Its time is 0, so a rewind of the state keeps it.
   put(stateKeys.lastChange(hashedPath(tree, "/")), bigEndian(0, 6));
   put(stateKeys.history(hashedPath(tree, `/${stage.opened}`), at.height), stamp);
@@ -125,10 +140,12 @@ function changesUpTo(
 export class PathHistory {
   readonly #store: HistoryReader;
   readonly #tree: string;
+  readonly #resets: readonly TimeReset[];
 
   constructor(store: HistoryReader, tree: string) {
     this.#store = store;
     this.#tree = tree;
+    this.#resets = timeResets((key) => store.get(key));
   }
 
   /** The last change of a path at or below a height; `undefined` if none is recorded, or it is out of reach. */
@@ -167,12 +184,18 @@ export class PathHistory {
     const all = { from: 0, to: heightsEnd, reverse: true };
     const own = this.#first(path, all);
     if (!this.#hasSwitched) {
-      const stamp = this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, path)));
+      const stamp = this.#store.get(lastChangeKey(hashedPath(this.#tree, path), this.#resets));
       return Math.max(stamp === undefined ? 0 : readBigEndian(stamp), own?.atMs ?? 0);
     }
     const references = this.#entries(`${path}/`, all, Number.POSITIVE_INFINITY);
     const switches = Array.from(references, ([, reference]) => this.#switchOf(reference));
     return changesUpTo(heightsEnd, [own, this.#first("", all), ...switches]).at(-1)?.atMs ?? 0;
+  }
+
+  /** Whether the newest change of a path had a time that a reset has taken back. */
+  wasReset(path: string): boolean {
+    const last = this.#resets.length === 0 ? undefined : this.last(path, heightsEnd - 1);
+    return this.#resets.some(({ height, tsMs }) => last?.atMs === tsMs && last.height < height);
   }
 
   /** The height of the first change of a path above a height; `undefined` if there is none. */
@@ -206,8 +229,10 @@ export class PathHistory {
   }
 
   #first(path: string, heights: Heights): PathChange | undefined {
-    for (const [key, value] of this.#entries(path, heights, 1))
-      return { height: heightIn(key), atMs: readBigEndian(value) };
+    for (const [key, value] of this.#entries(path, heights, 1)) {
+      const height = heightIn(key);
+      return { height, atMs: correctedMs(this.#resets, { height, tsMs: readBigEndian(value) }) };
+    }
     return undefined;
   }
 

@@ -466,3 +466,10 @@ export const policyStateShape: Shape<Policy> = (value, what) => {
 export function policyDigest(policy: Policy): Digest {
   return taggedDigest("policy", encode(policyValue(policy)));
 }
+
+/** Says that a key's grant has expired, and how to renew it; `undefined` if that is not why it may not write. */
+export function expiryText(policy: Policy, key: PublicKey, tsMs: number): string | undefined {
+  const { untilMs = Infinity } = policy.publishers.find((one) => one.key === key) ?? {};
+  if (untilMs > tsMs) return undefined;
+  return `the grant of this key expired at ${new Date(untilMs).toISOString()}; to renew it, an administrator runs: smalti publisher grant ${key} TREE --until 90d`;
+}

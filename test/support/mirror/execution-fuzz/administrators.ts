@@ -76,6 +76,10 @@ const changes: Readonly<Record<CommitteeChange["kind"], (world: FuzzWorld) => Co
   }),
   length: ({ dice }) => ({ kind: "length", lengthMs: dice.oneOf(0, 3_600_000, 86_400_000) }),
   budget: ({ dice }) => ({ kind: "budget", changes: dice.oneOf(1, 100_000, 250_000, 1_000_000) }),
+  "reset-time": ({ dice, nowMs }) => ({
+    kind: "reset-time",
+    timeMs: dice.oneOf(0, nowMs - 60_000, nowMs + 60_000),
+  }),
   grant: ({ dice, publishers, nowMs }) => ({
     kind: "grant",
     publishers: publishers.slice(dice.below(2), 2) as PublicKey[],

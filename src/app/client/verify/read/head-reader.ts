@@ -67,7 +67,7 @@ export class HeadReader {
   readonly #maxAgeS: number;
   readonly #clock: HeadOptions["clock"];
   readonly #firstGrace: (typeof grace)["first"];
-  /** Newest lease seen before, POSIX seconds. */
+  /** Newest lease seen before for the newest state, POSIX seconds. */
   #seenS = 0;
   #last: VerifiedHead | undefined;
   /** Resolves once the heads so far are compared and stored. */
@@ -227,7 +227,8 @@ export class HeadReader {
   async #checkAndStoreMark(head: VerifiedHead, witnessed: number | undefined): Promise<void> {
     if (this.#marks === undefined) return;
     const mark = await this.#marks.read();
-    this.#seenS = Math.max(this.#seenS, mark?.leaseS ?? 0);
+    // A longer log was confirmed later in fact. If its lease is earlier, the writers' clocks have been set back.
+    this.#seenS = mark?.logSize === head.logSize ? mark.leaseS : 0;
     const compare = (mark: HighWaterMark): Promise<void> =>
       this.#pool.small<void>("a consistency proof for the transparency log", (server, options) =>
         compareWithMark(this.#trust, { mark, head }, (from, to) =>

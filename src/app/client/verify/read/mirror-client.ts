@@ -30,6 +30,7 @@ import { ContentClient } from "./content-client.ts";
 import { FetchedNodes } from "./fetched-nodes.ts";
 import type { HeadOptions } from "./head-reader.ts";
 import { HeadReader } from "./head-reader.ts";
+import { heightPastResets } from "./height-past-resets.ts";
 import { invalidResponse, type PoolOptions } from "./server-pool.ts";
 
 /** The requested tree or path provably does not exist. */
@@ -121,7 +122,9 @@ export class MirrorClient extends ContentClient {
       if (height === undefined) return invalidResponse("returned no height");
       if (height >= newest.height || (height > 0 && (await this.head(height)).tsMs > tsMs))
         return invalidResponse("returned a later height");
-      if ((await this.head(height + 1)).tsMs > tsMs) return { ok: true, value: height };
+      const next = await this.head(height + 1);
+      const history = { network: this.#trust.network, newest, head: (at: number) => this.head(at) };
+      if (next.tsMs > tsMs) return { ok: true, value: await heightPastResets(tsMs, next, history) };
       // An honest server that lags behind gives its own newest height.
       const url = urlAt(server, heightAtEndpoint, { tsMs });
       throw new ServerError(url, 404, "NOT_FOUND", "the server does not know the height yet");

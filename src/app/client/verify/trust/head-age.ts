@@ -1,7 +1,7 @@
 import { StaleError } from "./high-water.ts";
 
 /** Formats a duration in the largest unit of which it has at least two. */
-function formatAge(seconds: number): string {
+export function formatAge(seconds: number): string {
   const units = [
     ["days", 86_400],
     ["hours", 3600],
@@ -40,7 +40,7 @@ export function checkAge(
   if (behindS > Math.max(5, maxAgeS / 10))
     throw new StaleError(
       "CLOCK_WRONG",
-      `the clock of this machine is wrong: it is at least ${formatAge(behindS)} behind the time at which a quorum of the writers signed, so the age of height ${height} is unknown; set the clock, or accept any age with: --max-age none`,
+      `a clock is wrong: a quorum of the writers signed at a time that is at least ${formatAge(behindS)} ahead of this machine, so the age of height ${height} is unknown; set the clock of this machine, or if it is right, tell the operators to run: smalti check; to accept any age: --max-age none`,
     );
   const ageS = Math.max(nowS, earliestNowS) - leaseS;
   if (ageS > maxAgeS)

@@ -1,13 +1,17 @@
+import { limits } from "../../../../core/base/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { type HostClock, readClocks } from "../../../client/verify/index.ts";
 import { every, type Service } from "../../../shared/async/index.ts";
 import type { Log, Metrics } from "../../telemetry/index.ts";
+import type { SteadyClock } from "./steady-clock.ts";
 
 /** Interval at which a writer compares the clocks, milliseconds. */
 const compareEveryMs = 600_000;
 /** Delay before the first comparison, since all writers may be starting; milliseconds. */
 const firstMs = 15_000;
+/** Interval at which a writer whose clock has jumped asks the others, milliseconds. */
+const confirmEveryMs = 5000;
 /** A clock that is this far from the others is reported, milliseconds. */
 const toleranceMs = 1000;
 
@@ -32,10 +36,12 @@ interface ClockWatchDeps {
   readonly verifier: Verifier;
   readonly log: Log;
   readonly metrics: Metrics;
+  readonly clock: SteadyClock;
 }
 
 /**
  * Compares the clocks of the writers, because order time follows them. It reports a wrong clock, and never sets one.
+ * It confirms a jump of this host's clock to a time that more than f other writers have.
  */
 export class ClockWatch implements Service {
   readonly #deps: ClockWatchDeps;
@@ -59,6 +65,22 @@ export class ClockWatch implements Service {
     const first = setTimeout(() => void this.compare(), firstMs).unref();
     signal.addEventListener("abort", () => clearTimeout(first), { once: true });
     void every(compareEveryMs, signal, () => this.compare());
+    void every(confirmEveryMs, signal, () => this.#confirmJump());
+    // The clock was right when the epoch began, or administrators have reset the time to it.
+    const { network, clock } = this.#deps;
+    if (Math.abs(network.startMs - clock.nowMs()) <= limits.clockAheadMs) clock.distrustEarlier();
+  }
+
+  async #confirmJump(): Promise<void> {
+    const { network, verifier, clock } = this.#deps;
+    if (clock.ignoredMs === 0) return;
+    const isNear = (ms: number): boolean => Math.abs(ms) <= limits.clockAheadMs;
+    const { ignoredMs } = clock;
+    const { clocks } = await readClocks({ network, verifier });
+    // This host's own response has the time before the jump.
+    const agreeing = clocks.filter(({ offset }) => offset && isNear(offset.fromMs)).length;
+    const isConfirmed = agreeing > network.faults.f;
+    if (isConfirmed && clock.ignoredMs === ignoredMs) clock.confirm();
   }
 
   async compare(): Promise<void> {

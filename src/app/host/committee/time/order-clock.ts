@@ -1,3 +1,5 @@
+import { SteadyClock } from "./steady-clock.ts";
+
 /**
  * Estimates the current order time (the timestamp of commits), which stands still while nothing is ordered. It adds
  * this host's monotonic clock to the last timestamp, which follows the clocks of a quorum. The host's wall clock may be
@@ -6,6 +8,7 @@
 export class OrderClock {
   #lastCommit: { readonly tsMs: number; readonly atMs: number };
   #hasSeenCommit = false;
+  readonly #wall = new SteadyClock();
 
   /** `tsMs`: time of the last commit, as the host starts. */
   constructor(tsMs: number) {
@@ -18,6 +21,8 @@ export class OrderClock {
       this.#lastCommit = { tsMs, atMs: performance.now() };
       this.#hasSeenCommit = true;
     }
-    return this.#hasSeenCommit ? tsMs + performance.now() - this.#lastCommit.atMs : Date.now();
+    return this.#hasSeenCommit
+      ? tsMs + performance.now() - this.#lastCommit.atMs
+      : this.#wall.nowMs();
   }
 }

@@ -19,16 +19,18 @@ const setBackS = 3600;
  */
 export class RoughtimeService {
   readonly #nodeKey: LoadedKey;
+  readonly #nowMs: () => number;
   readonly #delegations: Partial<Record<ContextSpelling, Delegation>> = {};
 
-  constructor({ nodeKey }: { readonly nodeKey: LoadedKey }) {
-    this.#nodeKey = nodeKey;
+  constructor(deps: { readonly nodeKey: LoadedKey; readonly nowMs?: () => number }) {
+    this.#nodeKey = deps.nodeKey;
+    this.#nowMs = deps.nowMs ?? (() => Date.now());
   }
 
   /** Returns the response to a request. Error code: MALFORMED. */
   respond(
     request: Uint8Array,
-    nowMs = Date.now(),
+    nowMs = this.#nowMs(),
     spelling: ContextSpelling = "rfc",
   ): Result<Uint8Array> {
     const nowS = Math.floor(nowMs / 1000);
@@ -48,7 +50,7 @@ export class RoughtimeService {
 export function timeRoute(server: FastifyInstance, current: () => RoughtimeService): void {
   server.post<{ Querystring: { contexts?: unknown } }>(timeEndpoint.route, (request, reply) => {
     const spelling = request.query.contexts === "rfc" ? "rfc" : "draft";
-    const response = current().respond(bodyOf(request), Date.now(), spelling);
+    const response = current().respond(bodyOf(request), undefined, spelling);
     return sendResult(reply.header("cache-control", "no-store"), response);
   });
 }

@@ -13,21 +13,6 @@ function splitPin(
   return text === undefined ? undefined : { pin: parsePin(text), rest: rest ?? "/" };
 }
 
-/**
- * Returns the newest of the heights `1…newest` at or before a time, or 0 if all are later. `at` returns the order time
- * of a height in POSIX milliseconds.
- */
-export function heightAt(tsMs: number, newest: number, timeAt: (height: number) => number): number {
-  let low = 0;
-  let high = newest;
-  while (low < high) {
-    const middle = Math.ceil((low + high) / 2);
-    if (timeAt(middle) <= tsMs) low = middle;
-    else high = middle - 1;
-  }
-  return low;
-}
-
 /** Returns the height that `snapshots/NAME` holds in the newest state, or `undefined` if there is no such file. */
 async function namedHeight(
   host: TreeHost,

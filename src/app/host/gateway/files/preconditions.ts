@@ -1,5 +1,6 @@
 import type { IncomingHttpHeaders } from "node:http";
 import { fresh } from "fresh";
+import { limits } from "../../../../core/base/index.ts";
 import { memoise } from "../memoise.ts";
 
 /** Whether a list of entity tags is `*` or contains this one by strong comparison (RFC 9110 §8.8.3.2). */
@@ -45,8 +46,12 @@ export function isFresh(
 ): boolean {
   // A reload asks for the whole file.
   if (/(^|,)\s*no-cache\s*(,|$)/.test(headers["cache-control"] ?? "")) return false;
+  // The client got such a date while a clock was wrong, and it would hide every later change.
+  const sinceMs = Date.parse(headers["if-modified-since"] ?? "");
+  const lastModified =
+    sinceMs > Date.now() + limits.clockAheadMs ? undefined : current.lastModified;
   const getHeader = (name: string): string | undefined =>
-    name === "etag" ? current.etag : current.lastModified;
+    name === "etag" ? current.etag : lastModified;
   return fresh(headers, { getHeader });
 }
 

@@ -17,6 +17,10 @@ const headlines = {
 export function statusPage(host: GatewayHost, findings: readonly HealthFinding[]): string {
   const status = host.status();
   const verdict = healthVerdict(findings);
+  const isHalted = findings.some(({ code }) => code === "publishing-halted");
+  const headline = isHalted
+    ? "Downloads still work, but publishing has stopped"
+    : headlines[verdict];
   const facts = factsOf(host, status).map(
     ([name, fact]) => `<dt>${name}</dt><dd>${escapeHtml(fact)}</dd>`,
   );
@@ -27,7 +31,7 @@ export function statusPage(host: GatewayHost, findings: readonly HealthFinding[]
     title: escapeHtml(`${status.moniker}: status`),
     moniker: escapeHtml(status.moniker),
     up: "../",
-    body: `<div class="head"><h1 class="${verdict}">${headlines[verdict]}</h1></div>
+    body: `<div class="head"><h1 class="${verdict}">${headline}</h1></div>
 <ul class="findings">${findings.map(findingItem).join("\n")}</ul>
 <p class="small">This page shows the host's own report, which is not verified. <a href="console.html" rel="nofollow">The console</a> queries all hosts, and <code>smalti check</code> also probes them.</p>
 <h2>This host</h2>

@@ -1,4 +1,10 @@
-import { type Fault, Prng, type PublicKey, type Result } from "../../../../core/base/index.ts";
+import {
+  codeOf,
+  type Fault,
+  Prng,
+  type PublicKey,
+  type Result,
+} from "../../../../core/base/index.ts";
 import type { Broadcast, BroadcastOptions } from "../../../../core/broadcast/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import {
@@ -16,6 +22,7 @@ import type { OpinionRow } from "../../../shared/api/index.ts";
 import { FairQueue, fetchingBytesMax, type Service } from "../../../shared/async/index.ts";
 import type { Symptom } from "../../../shared/health/index.ts";
 import type { SsrfGuard } from "../../../shared/http/index.ts";
+import { ServerError } from "../../../shared/http/index.ts";
 import { SplitReachedError } from "../../committee/index.ts";
 import { ignoreWrongSize, type Need } from "../../content/index.ts";
 import type { Neighbours } from "../../discovery/index.ts";
@@ -300,7 +307,10 @@ export class Reader implements Role, SyncRole, Service {
       case "failed":
         this.#opinions.recordNoResponse(source, contact.error);
         if (this.#opinions.hasNoHealthySource && this.followed.every((other) => other === source))
-          this.#problem ??= { code: "no-source", evidence: "no source responds" };
+          this.#problem ??= {
+            code: "no-source",
+            evidence: `no source responds (${causeOf(contact.error)})`,
+          };
     }
   }
 
@@ -388,4 +398,9 @@ export class Reader implements Role, SyncRole, Service {
       evidence: `${source} sent a response that does not verify: ${fault.detail}`,
     };
   }
+}
+
+/** The system's error or the HTTP status. The message may name a source that strangers need not know. */
+function causeOf(error: unknown): string {
+  return error instanceof ServerError ? `HTTP ${error.status}` : codeOf(error) || "no response";
 }

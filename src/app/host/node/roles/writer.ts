@@ -108,6 +108,8 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
       readonly self: Author;
       readonly verifier: Verifier;
       readonly witness: Witness;
+      /** The time that it signs, POSIX milliseconds. */
+      readonly nowMs: () => number;
       readonly recovered: readonly LoggedUpdate[];
       /** Opens the links to the other writers. They push what they receive into this writer. */
       readonly connect: (writer: Writer) => Promise<Links>;
@@ -138,7 +140,7 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
     this.#loop = new HostLoop({
       host: machine,
       store: storage.store,
-      clock: systemClock,
+      clock: { ...systemClock, nowMs: options.nowMs },
       perform: (effect) => this.#perform(effect),
       stepped: (input) => {
         if (input.type === "message") this.#drain(input.peer);

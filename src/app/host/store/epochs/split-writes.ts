@@ -12,6 +12,7 @@ import {
   decodeConviction,
   decodeOutcome,
   decodeSnapshotRecord,
+  decodeTimeReset,
   encodeState,
   keySpaces,
   type MirrorState,
@@ -119,6 +120,7 @@ function* keysToRemove(
         keySpaces.history,
         (key) => Number.parseInt(key.slice(key.lastIndexOf("/") + 1), 16) > height,
       ],
+      [keySpaces.timeReset, (_, value) => decodeTimeReset(value).height > height],
       // The last change of such a path is then looked up in its history.
       [keySpaces.lastChange, (_, value) => readBigEndian(value) > tsMs],
     ];

@@ -77,12 +77,16 @@ class PieceWriter implements WrittenPieces {
   readonly #files: SnapshotFiles;
   readonly #control: SnapshotControl;
   readonly #cutters = { pieces: new PieceCutter(), history: new PieceCutter() };
+  /** How often order time has been reset. */
+  readonly #resets: number;
   #steps = 0;
 
   constructor(source: SnapshotSource, files: SnapshotFiles, control: SnapshotControl) {
     this.#source = source;
     this.#files = files;
     this.#control = control;
+    const space = keySpaces.timeReset;
+    this.#resets = [...source.entries.range({ start: `${space}/`, end: `${space}0` })].length;
   }
 
   /** Writes the snapshot of protocol versions 1 and 2: every replicated entry. */
@@ -115,7 +119,7 @@ class PieceWriter implements WrittenPieces {
   async #writeSpace(space: string, selected: EntryGroups, state: MirrorState): Promise<void> {
     if (!historySpaces.includes(space)) {
       const stored = this.#source.entries.range({ start: `${space}/`, end: `${space}0` });
-      return this.#add(stored, (entry) => isAlwaysHeld(entry, state));
+      return this.#add(stored, (entry) => isAlwaysHeld(entry, state, this.#resets));
     }
     for (let byte = 0; byte < 256; byte++) {
       const prefix = `${space}/${byte.toString(16).padStart(2, "0")}`;
@@ -146,7 +150,7 @@ class PieceWriter implements WrittenPieces {
   async #sortOut(prefix: string, held: Map<string, Uint8Array>, state: MirrorState): Promise<void> {
     for (const entry of this.#source.entries.range({ start: prefix, end: `${prefix}~` })) {
       const [key, value] = entry;
-      if (isAlwaysHeld(entry, state)) held.set(key, value);
+      if (isAlwaysHeld(entry, state, this.#resets)) held.set(key, value);
       const piece = held.has(key) ? undefined : this.#cutters.history.add(entry);
       if (piece !== undefined) await this.#put("history", piece);
       if (this.#isPauseDue()) await this.#pause();

@@ -21,20 +21,30 @@ export async function verifiedText(
   signed: SignedRelease,
   work: string,
 ): Promise<string> {
+  const fault = await gpgvFault(keyring, signed, work);
+  if (fault !== undefined)
+    throw new SourceError(`gpgv with the keys in ${keyring}: ${fault}; nothing was imported`);
+  if (signed.kind === "detached") return readFile(signed.file, "utf8");
+  // gpgv prints exactly the signed text. Anything else in the file is unsigned.
+  const keys = ["--keyring", await binaryKeyring(keyring, work)];
+  const text = await run("gpgv", [...keys, "--output", "-", signed.file], {
+    allowedExitCodes: signatureExitCodes,
+  });
+  return text.toString();
+}
+
+/** Returns why the signatures of a file do not satisfy apt. Throws {@link SourceError} if gpgv cannot run. */
+export async function gpgvFault(
+  keyring: string,
+  signed: SignedRelease,
+  work: string,
+): Promise<string | undefined> {
   const keys = ["--keyring", await binaryKeyring(keyring, work)];
   const files = signed.kind === "inline" ? [signed.file] : [signed.signature, signed.file];
   const status = await run("gpgv", [...keys, "--status-fd", "1", ...files], {
     allowedExitCodes: signatureExitCodes,
   });
-  const fault = findFault(status.toString());
-  if (fault !== undefined)
-    throw new SourceError(`gpgv with the keys in ${keyring}: ${fault}; nothing was imported`);
-  if (signed.kind === "detached") return readFile(signed.file, "utf8");
-  // gpgv prints exactly the signed text. Anything else in the file is unsigned.
-  const text = await run("gpgv", [...keys, "--output", "-", signed.file], {
-    allowedExitCodes: signatureExitCodes,
-  });
-  return text.toString();
+  return findFault(status.toString());
 }
 
 /** Status lines of gpgv about a signature that does not count. Each names the key. */

@@ -1,6 +1,6 @@
 import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
+import { type ObservedHosts, observeHosts } from "../health/index.ts";
 import { type EpochTrust, MirrorClient } from "../verify/index.ts";
-import { type ObservedHosts, observeHosts } from "./observe-hosts.ts";
 
 /** The highest height that more than f writers report. */
 const highest = ({ writers }: ObservedHosts, { network }: EpochTrust): number =>

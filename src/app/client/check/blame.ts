@@ -1,0 +1,75 @@
+// Says which part of a user's path is at fault, and what cures it.
+
+import { lostContentCure, unreachableCure } from "../../shared/health/index.ts";
+import type { Failure } from "./downloads.ts";
+
+type Cures = readonly (readonly [RegExp, string])[];
+
+const proxyLog = "see the error log of the proxy";
+
+const proxyCuresByStatus: Cures = [
+  [
+    /^HTTP 40[13]/,
+    "the proxy denies that request: correct its access rules, or give it read access to the files that it sends itself",
+  ],
+  [
+    /^HTTP 40[04]/,
+    "the proxy does not pass that path on unchanged: remove its other rules for that path (nginx: other location blocks, rewrite, a slash after proxy_pass); if it has a cache, purge that",
+  ],
+  [/^HTTP 421/, "make the proxy follow X-Accel-Redirect, or stop it from sending X-Sendfile-Type"],
+  [/^HTTP (429|503)/, `raise the rate and connection limits of the proxy; ${proxyLog}`],
+  [/^HTTP 50[24]/, `${proxyLog}; raise its timeouts and its buffer for headers`],
+];
+
+const proxyCures: Readonly<Record<Failure["kind"], string>> = {
+  transfer: `the proxy breaks the transfer off: ${proxyLog}; give it a writable directory with space for temporary files, or turn those off (nginx: proxy_max_temp_file_size 0)`,
+  status: proxyLog,
+  stale:
+    "purge the cache in front of that host, and make it obey Cache-Control (nginx: remove proxy_ignore_headers and proxy_cache_valid); [http] immutable must match only files that never change",
+  altered:
+    "make the proxy pass that path to the host, and leave bodies unchanged (nginx: no root, sub_filter, gunzip or charset); if it has a cache, purge that",
+  slow: "raise the bandwidth limit of the proxy (nginx: limit_rate), or check the link to it",
+  address:
+    "set [http] external of that host to the URL that users request, and restart it; correct the redirects of its proxy",
+};
+
+const sendfileCure =
+  "the proxy cannot open the large files that it sends itself: mount data/blobs/large of that host where the proxy expects it, and make it readable; or set [http] sendfile = false, and restart the host";
+
+/** The cure for a failure that the host's own port does not have. */
+export function proxyCure(
+  { kind, detail }: Failure,
+  { isLarge, usesSendfile }: { readonly isLarge: boolean; readonly usesSendfile: boolean },
+): string {
+  if (kind === "status" && isLarge && usesSendfile && /^HTTP (40[34]|50[03])/.test(detail))
+    return sendfileCure;
+  if (kind === "transfer" && !/^(ECONNRESET|SILENT|HPE_|EPIPE)/.test(detail))
+    return unreachableCure(detail, "");
+  return proxyCuresByStatus.find(([status]) => status.test(detail))?.[1] ?? proxyCures[kind];
+}
+
+/** The cure for a failure of the host itself. */
+export function hostCure({ kind, hostCode = "" }: Failure): string {
+  if (kind === "address") return proxyCures.address;
+  if (kind === "slow")
+    return "raise [replication] bwlimit_out of that host, or check its disk and its link";
+  return kind === "altered" || kind === "transfer" || hostCode.startsWith("BLOB_")
+    ? lostContentCure
+    : "cure the other findings about that host, and see its log";
+}
+
+const exportAgain =
+  "run smalti export for that directory again, and copy all of it to the web server";
+
+/** The cure for a failure of a web server with an exported copy. */
+export function staticCure({ kind, detail }: Failure): string {
+  if (/^HTTP 40[13]/.test(detail))
+    return "give the web server read access to all files of the export, and correct its access rules";
+  if (kind === "transfer") return "see the error log of the web server";
+  if (kind === "slow") return "raise the bandwidth limit of the web server";
+  if (kind === "address") return "correct the redirects of the web server";
+  return `${exportAgain.replace("export", "export --checksum")}; purge a cache in front of it, and let it send files unchanged`;
+}
+
+/** The cure for an exported copy that is not kept current. */
+export const laggingCure: string = `${exportAgain}; if smalti export --follow or a timer should do that, restart it and see its output; purge a cache in front of the web server`;

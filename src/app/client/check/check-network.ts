@@ -1,0 +1,236 @@
+import { limits } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import type { Policy } from "../../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
+import type { HealthFinding, LocalHost } from "../../shared/health/index.ts";
+import { bySeverity, conclusion } from "../../shared/health/index.ts";
+import {
+  checkpointFindings,
+  coded,
+  fetchListedMirrors,
+  type ObservedHosts,
+  observeHosts,
+  probed,
+  stateFindings,
+  unreported,
+} from "../health/index.ts";
+import { certifiedPolicy } from "../publish/index.ts";
+import {
+  type EpochTrust,
+  formatAge,
+  type MirrorClient,
+  NoHonestServerError,
+} from "../verify/index.ts";
+import { copyFindings } from "./copies.ts";
+import { grantFindings } from "./grant-findings.ts";
+import { indexFindings } from "./indices.ts";
+import { explainLocally, type NamedObservation } from "./local-causes.ts";
+import { lostHeights } from "./lost-heights.ts";
+import { checkStaticMirror, type MirrorLag, staticHead } from "./static-mirror.ts";
+import { type Certified, survey } from "./survey.ts";
+import { uploadFindings } from "./upload-findings.ts";
+import { brokenPathFinding, tryUserPaths } from "./user-paths.ts";
+
+/** A view change may take this long, milliseconds. */
+const settleMs = 12_000;
+
+interface CheckOptions {
+  readonly trust: EpochTrust;
+  readonly client: MirrorClient;
+  /** Hosts and static mirrors to check besides the writers and the mirrors that they list. */
+  readonly others: readonly string[];
+  /** The URL that the user asked about. */
+  readonly subject?: string | undefined;
+  /** The hosts on this machine. */
+  readonly locals: readonly LocalHost[];
+  /** Judges the keys on this machine. */
+  readonly keyFindings: (policy: Policy) => Promise<readonly HealthFinding[]>;
+  /** The number of random files to look for on each writer. */
+  readonly sample: number;
+}
+
+/** The health of a network. */
+export interface NetworkReport {
+  readonly height: number;
+  /** The writers that did not respond. */
+  readonly silent: readonly string[];
+  readonly mirrors: readonly MirrorLag[];
+  readonly findings: readonly HealthFinding[];
+}
+
+/** Probes the hosts, the state that they replicate, and the paths that users take. Throws for a fork or a rollback. */
+export async function checkNetwork(options: CheckOptions): Promise<NetworkReport> {
+  const { trust, client, others } = options;
+  const head = await client.newestHead().catch((error: unknown) => {
+    if (!(error instanceof NoHonestServerError)) throw error;
+    return undefined;
+  });
+  const listed = await fetchListedMirrors(trust);
+  const hosts = await observeHosts(trust, {
+    others: [...others, ...listed.urls],
+    mode: "probe",
+    isPatient: true,
+    settleMs,
+    height: head?.height,
+  });
+  const { network } = trust;
+  const { servers, height } = hosts;
+  const named = nameHosts(network, hosts, options.locals);
+  const state = head && { trust, client, head };
+  const silence = await explainSilent(named, state, options.subject);
+  const deeper = await Promise.all([
+    stateFindings(trust, servers, { isPatient: true }),
+    servers.length < network.quorum
+      ? []
+      : probed("checkpoints", async () =>
+          coded("checkpoint-uncertified", await checkpointFindings(network)),
+        ),
+    probed("the heights of readers", () => lostHeights(trust, hosts)),
+    uploadFindings(network, servers),
+    state && servers.length > 0 ? contentFindings(state, { hosts, named }, options) : [],
+  ]);
+  const silent = named.flatMap(({ name, isWriter, report }) => (isWriter && !report ? name : []));
+  const unproven = conclusion(
+    "state-unproven",
+    `no server proves height ${height}`,
+    "compare your genesis with that of the writers, or omit --from; let a proxy pass on all of /.smalti/",
+  );
+  return {
+    height,
+    silent,
+    mirrors: silence.mirrors,
+    findings: bySeverity([
+      ...(head === undefined && height > 0 ? [unproven] : []),
+      ...silence.replace(hosts.findings),
+      ...(head ? timeFindings(head, hosts) : []),
+      ...lieFindings(client),
+      ...listed.silent
+        .filter((name) => !silent.includes(name))
+        .map((name) => unreported(name, "its mirrors")),
+      ...deeper.flat(),
+    ]),
+  };
+}
+
+function nameHosts(
+  network: Network,
+  { writers, others }: ObservedHosts,
+  locals: readonly LocalHost[],
+): readonly NamedObservation[] {
+  const members = network.writers.flatMap(({ name, nodeKey }, i) => {
+    const seen = writers[i];
+    const local = locals.find((one) => one.nodeKey === nodeKey);
+    const isOther = seen?.report !== undefined && seen.report.nodeKey !== nodeKey;
+    return seen === undefined || isOther ? [] : { ...seen, name, isWriter: true, local };
+  });
+  const rest = others.flatMap((seen) => {
+    const { url, report } = seen;
+    if (report !== undefined && report.group !== network.group) return [];
+    const local = locals.find(({ publicUrl, ownUrl }) => url === publicUrl || url === ownUrl);
+    return { ...seen, name: report ? `${report.moniker} (${url})` : url, isWriter: false, local };
+  });
+  return [...members, ...rest];
+}
+
+/** Finds out more about the URLs at which no host responds: they are static mirrors, or hosts on this machine. */
+async function explainSilent(
+  named: readonly NamedObservation[],
+  state: (Certified & { readonly trust: EpochTrust }) | undefined,
+  subject: string | undefined,
+): Promise<{
+  readonly mirrors: readonly MirrorLag[];
+  readonly replace: (findings: readonly HealthFinding[]) => readonly HealthFinding[];
+}> {
+  const mirrors: MirrorLag[] = [];
+  const explain = async (seen: NamedObservation): Promise<readonly HealthFinding[] | undefined> => {
+    const mayBeStatic = state && !seen.isWriter && seen.failure?.startsWith("HTTP");
+    const mirror = mayBeStatic && (await staticHead(state.trust, seen.url));
+    if (!mirror) return explainLocally(seen).then((finding) => finding && [finding]);
+    const checked = await checkStaticMirror(mirror, state, { isVital: seen.url === subject });
+    mirrors.push(checked.lag);
+    return checked.findings;
+  };
+  const silent = named.filter(({ report }) => report === undefined);
+  const explained = new Map(
+    await Promise.all(silent.map(async (seen) => [seen.name, await explain(seen)] as const)),
+  );
+  const isKnown = named.every(({ name, isWriter }) => !isWriter || explained.get(name));
+  const replace = (finding: HealthFinding): readonly HealthFinding[] => {
+    if (finding.code === "publishing-halted" && isKnown)
+      return [
+        {
+          ...finding,
+          why: "no writer can be reached at its URL, so nothing can be published or downloaded there",
+          next: "cure the findings below",
+        },
+      ];
+    return (finding.code === "host-unreachable" && explained.get(finding.host ?? "")) || [finding];
+  };
+  return { mirrors, replace: (findings) => findings.flatMap(replace) };
+}
+
+async function contentFindings(
+  state: Certified & { readonly trust: EpochTrust },
+  { hosts, named }: { readonly hosts: ObservedHosts; readonly named: readonly NamedObservation[] },
+  { sample, subject, keyFindings }: CheckOptions,
+): Promise<readonly HealthFinding[]> {
+  const { trust, client, head } = state;
+  const surveyed = survey(state, undefined);
+  const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
+    const plan = { targets: (await surveyed).targets, height: head.height };
+    const running = named.flatMap(({ report, ...host }) => (report ? { ...host, report } : []));
+    const results = await Promise.all(running.map((host) => tryUserPaths(host, plan)));
+    const isEverywhere = running.every(({ isWriter }, i) => !isWriter || results[i]);
+    return results.flatMap((broken) => {
+      const isAsked = broken?.host.local?.isOwn === true || broken?.host.url === subject;
+      return broken ? brokenPathFinding(broken, { isVital: isEverywhere || isAsked }) : [];
+    });
+  };
+  const [copies, ...others] = await Promise.all([
+    probed("content", () => copyFindings(state, { network: trust.network, hosts, sample })),
+    probed("downloads", tryDownloads),
+    probed("the indices of repositories", async () =>
+      indexFindings(state, (await surveyed).indexDirectories),
+    ),
+    probed("grants", async () => {
+      const policy = await certifiedPolicy(trust, client.servers);
+      return policy ? [...grantFindings(policy, Date.now()), ...(await keyFindings(policy))] : [];
+    }),
+  ]);
+  // A download says more about a request that failed.
+  const isExplained = ({ code, host }: HealthFinding): boolean =>
+    (code === "not-probed" || code === "response-invalid") &&
+    others.flat().some((one) => host && one.host === host);
+  return [...copies.filter((one) => !isExplained(one)), ...others.flat()];
+}
+
+/** Reports a certified time that is ahead of most clocks, counting this machine's. */
+function timeFindings(
+  { tsMs, leaseS }: VerifiedHead,
+  { writers }: ObservedHosts,
+): readonly HealthFinding[] {
+  const offsets = writers.flatMap(({ report, atMs }) =>
+    report?.health ? report.health.nowMs - atMs : [],
+  );
+  const medianMs = [0, ...offsets].sort((a, b) => a - b)[offsets.length >> 1] ?? 0;
+  const aheadMs = Math.max(tsMs, 1000 * leaseS) - Date.now() - medianMs;
+  if (aheadMs <= limits.clockAheadMs) return [];
+  return [
+    conclusion(
+      "network-time-ahead",
+      `the network's time is ${formatAge(aheadMs / 1000)} ahead of the clocks, so clients refuse its signatures`,
+      "correct the clock that is wrong (see: smalti clock); if a writer's clock was ahead, then run: smalti epoch reset-time",
+    ),
+  ];
+}
+
+function lieFindings(client: MirrorClient): readonly HealthFinding[] {
+  return [...new Set(client.lies.map(({ server }) => server))].map((server) =>
+    conclusion(
+      "response-invalid",
+      `${server} is convicted, or sent a response that does not verify`,
+      "on that host, run: smalti fsck; or stop using it",
+      server,
+    ),
+  );
+}

@@ -1,0 +1,141 @@
+// Requests things as users do, and says in what way a response is wrong.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { codeOf, encodePath, limits, messageOf } from "../../../core/base/index.ts";
+import { headEndpoint } from "../../shared/api/index.ts";
+import { oneLine } from "../../shared/health/index.ts";
+import { parseJsonObject } from "../../shared/http/index.ts";
+import { parseLeniently } from "../../shared/repository-layout/index.ts";
+import { getAsUser, type UserResponse } from "../audit/index.ts";
+import { type File, type Target, wholeBytesMax } from "./survey.ts";
+
+/** What is wrong with a response. */
+export interface Failure {
+  /**
+   * `transfer`: there is no complete response. `status`: an error. `stale`: an earlier state. `altered`: other bytes.
+   * `address`: it sends the client to an address that does not work.
+   */
+  readonly kind: "transfer" | "status" | "stale" | "altered" | "slow" | "address";
+  /** It begins with the system's error code or the HTTP status, if there is one. */
+  readonly detail: string;
+  /** The error code, if a host wrote the response. */
+  readonly hostCode?: string | undefined;
+}
+
+/** A base URL, and the height that it should serve. */
+export interface Source {
+  readonly url: string;
+  readonly height: number;
+}
+
+/** A large file is read for this long, and must arrive at this rate. */
+const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
+const packumentBytesMax = 4 * 1024 * 1024;
+/** A host may be switching to a new height, or repairing a file. */
+const retryMs = 1500;
+
+/** Requests a target, and once more if that fails. */
+export async function download(source: Source, target: Target): Promise<Failure | undefined> {
+  const failure = await attempt(source, target).catch(transferFailure);
+  if (failure === undefined || failure.kind === "slow") return failure;
+  await sleep(retryMs);
+  return attempt(source, target).catch(transferFailure);
+}
+
+/** Requests the newest state as a verifying client does. The host has reported `height` before. */
+export async function downloadHead({ url, height }: Source): Promise<Failure | undefined> {
+  const bytesMax = limits.proofBytesMax;
+  const request = async (): Promise<Failure | undefined> => {
+    const response = await getAsUser(url + headEndpoint.url({}), { bytesMax, keptBytes: bytesMax });
+    if (response.status !== 200) return statusFailure(response);
+    const served = parseJsonObject(response.start.toString())?.["height"];
+    return typeof served === "number" && served < height
+      ? { kind: "stale", detail: `it is of height ${served}, not ${height}` }
+      : undefined;
+  };
+  return request().catch(transferFailure);
+}
+
+function transferFailure(error: unknown): Failure {
+  const code = codeOf(error);
+  if (code === "REDIRECTED") return { kind: "address", detail: oneLine(messageOf(error), 200) };
+  if (code === "TOO_SLOW") return { kind: "slow", detail: "it arrives too slowly" };
+  return { kind: "transfer", detail: oneLine(`${code} (${messageOf(error)})`, 200) };
+}
+
+function statusFailure({ status, start }: UserResponse): Failure {
+  const code = parseJsonObject(start.toString())?.["code"];
+  const hostCode = typeof code === "string" && /^[A-Z_]{1,40}$/.test(code) ? code : undefined;
+  return { kind: "status", detail: `HTTP ${status}${hostCode ? ` ${hostCode}` : ""}`, hostCode };
+}
+
+async function attempt(source: Source, target: Target): Promise<Failure | undefined> {
+  const url = `${source.url}/${encodePath(target.path)}`;
+  if (target.kind === "packument") return downloadPackage(source, target.path);
+  const size = "file" in target ? target.file.size : packumentBytesMax;
+  const isLarge = size > limits.packedBlobBytesMax && target.kind === "file";
+  const request = { bytesMax: Math.min(size, wholeBytesMax), ...(isLarge && large) };
+  const response = await getAsUser(url, request);
+  const height = Number(response.headers["smalti-height"] ?? Number.NaN);
+  // An update may have changed the path since, and an operator may withhold a file.
+  if (height > source.height || response.status === 451) return undefined;
+  const failure = "file" in target ? judge(response, target) : judgePage(response);
+  return failure !== undefined && height < source.height && failure.kind !== "slow"
+    ? { kind: "stale", detail: `the response is of height ${height}, not ${source.height}` }
+    : failure;
+}
+
+const judgePage = (response: UserResponse): Failure | undefined =>
+  response.status === 200 ? undefined : statusFailure(response);
+
+function judge(
+  response: UserResponse,
+  { kind, file }: { readonly kind: "file" | "deleted"; readonly file: File },
+): Failure | undefined {
+  const isServed = response.status === 200 && response.digest === file.digest;
+  if (kind === "file")
+    return isServed ? undefined : (judgePage(response) ?? judgeBody(response, file));
+  return isServed && !/immutable/.test(response.headers["cache-control"] ?? "")
+    ? { kind: "stale", detail: "it was deleted, and is still served" }
+    : undefined;
+}
+
+/** Judges a body that is wrong, or was not read to its end. */
+function judgeBody({ digest, length, headers }: UserResponse, file: File): Failure | undefined {
+  const stated = Number(headers["content-length"] ?? file.size);
+  if (digest !== undefined || length > file.size || stated !== file.size) {
+    const sizes =
+      length === file.size ? "" : ` (${digest ? length : stated} instead of ${file.size})`;
+    return { kind: "altered", detail: `its bytes are not the published ones${sizes}` };
+  }
+  return length < Math.min(file.size, large.budgetMs * large.bytesPerMsMin)
+    ? { kind: "slow", detail: `it arrives at ${Math.round(length / large.budgetMs)} kB/s` }
+    : undefined;
+}
+
+/** Requests the page of a package as npm does, and then the tarball at the address that it names. */
+async function downloadPackage({ url }: Source, path: string): Promise<Failure | undefined> {
+  const spelled = encodePath(path).replace(/\/(?:@|%40)([^/]+)\/([^/]+)$/, "/@$1%2f$2");
+  const request = { bytesMax: packumentBytesMax, keptBytes: packumentBytesMax };
+  const headers = { accept: "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8" };
+  const page = await getAsUser(`${url}/${spelled}`, { ...request, headers });
+  if (page.status !== 200) return page.status === 451 ? undefined : statusFailure(page);
+  const [manifest] = Object.values(Object(parseLeniently(page.start.toString())["versions"]));
+  const tarball: unknown = Object(Object(manifest).dist).tarball;
+  if (typeof tarball !== "string" || !tarball.includes(`/${path}/-/`)) return undefined;
+  const base = tarball.slice(0, tarball.lastIndexOf(`/${path}/-/`));
+  const isUsable = base === url || (await isOtherAddress(base, url, tarball));
+  return isUsable
+    ? undefined
+    : { kind: "address", detail: `it sends npm to ${oneLine(base, 200)}` };
+}
+
+/** Whether the users of `url` can download a tarball from another base URL too. */
+async function isOtherAddress(base: string, url: string, tarball: string): Promise<boolean> {
+  const [other, own] = [URL.parse(base), new URL(url)];
+  if (other === null || (own.protocol === "https:" && other.protocol !== "https:")) return false;
+  const isOtherHost = other.hostname !== own.hostname;
+  const response = await getAsUser(tarball, { bytesMax: 0, chosenBy: url }).catch(() => undefined);
+  // A host names its public URL also to those who reach it on its own port, and this machine may not reach that one.
+  return response?.status === 200 || (isOtherHost && /^(localhost|127\.|\[::1)/.test(own.hostname));
+}

@@ -1,0 +1,104 @@
+import { isTreeName } from "../../../core/mirror/index.ts";
+import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
+import { conclusion, type HealthFinding, oneLine } from "../../shared/health/index.ts";
+import { probed } from "../health/index.ts";
+import { type EpochTrust, formatAge, MirrorClient, poolOf } from "../verify/index.ts";
+import { laggingCure, staticCure } from "./blame.ts";
+import { download } from "./downloads.ts";
+import { indexFindings } from "./indices.ts";
+import { type Certified, entryAt, survey, type Target } from "./survey.ts";
+
+/** An exporter may take this long for an update, and verifying clients refuse a state of this age; seconds. */
+const agesS = { grace: 30, stale: 86_400 };
+
+/** A web server with an exported copy, and the state that it proves. */
+export interface StaticMirror {
+  readonly url: string;
+  readonly head: VerifiedHead;
+  readonly trees: readonly string[];
+}
+
+/** How far a static mirror is behind. */
+export interface MirrorLag {
+  readonly url: string;
+  readonly height: number;
+  /** The newest height that any server proves. */
+  readonly newest: number;
+  /** For how long the mirror has lacked an update, seconds; 0 if it lacks none. */
+  readonly behindS: number;
+  /** Seconds since a quorum confirmed the mirror's state as the newest. */
+  readonly confirmedS: number;
+}
+
+/** Returns `undefined` unless the URL is that of a static mirror of this network. */
+export async function staticHead(trust: Trust, url: string): Promise<StaticMirror | undefined> {
+  const { sources } = poolOf(new MirrorClient({ trust, servers: [url], marks: "none" }));
+  const received = await sources.head(url, undefined, { timeoutMs: 3000 }).catch(() => undefined);
+  if (!received?.ok || received.value.json["static"] === undefined) return undefined;
+  const claimed: unknown[] = [Object(received.value.json["static"]).trees].flat();
+  const trees = claimed.filter((name) => typeof name === "string").filter(isTreeName);
+  return { url, head: received.value.verified, trees };
+}
+
+/** Measures a mirror's lag, and downloads from it. `newest` may be the mirror's own state. */
+export async function checkStaticMirror(
+  mirror: StaticMirror,
+  newest: Certified & { readonly trust: EpochTrust },
+  { isVital }: { readonly isVital: boolean },
+): Promise<{ readonly lag: MirrorLag; readonly findings: readonly HealthFinding[] }> {
+  const { url, head } = mirror;
+  const lag = await measureLag(mirror, newest);
+  // The hosts may have dropped the mirror's height.
+  const servers = [...new Set([url, ...newest.client.servers])];
+  const own = { client: new MirrorClient({ trust: newest.trust, servers, marks: "none" }), head };
+  const code = isVital ? "downloads-fail" : "url-faulty";
+  const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
+    const { targets, indexDirectories } = await survey(own, mirror.trees);
+    // An exporter keeps deleted files for a while, and a web server has no pages for npm.
+    for (const target of targets.filter(({ kind }) => kind === "file")) {
+      const failure = await download({ url, height: head.height }, target);
+      if (failure === undefined || (await hasChanged(target, newest))) continue;
+      const why = `users cannot download ${url}/${oneLine(target.path, 300)}: ${failure.detail}`;
+      return [
+        conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url),
+      ];
+    }
+    return isVital ? indexFindings({ ...own, trust: newest.trust }, indexDirectories) : [];
+  };
+  const findings = [...lagFindings(lag, code), ...(await probed(url, tryDownloads))];
+  return { lag, findings };
+}
+
+/** An exporter writes the files of a state before its proof. */
+async function hasChanged(target: Target, newest: Certified): Promise<boolean> {
+  const entry = await entryAt(newest, target.path);
+  return "file" in target && (entry?.kind !== "file" || entry.digest !== target.file.digest);
+}
+
+async function measureLag({ url, head }: StaticMirror, newest: Certified): Promise<MirrorLag> {
+  const secondsSince = (ms: number): number => Math.max(0, Math.round((Date.now() - ms) / 1000));
+  const next =
+    head.height < newest.head.height ? await newest.client.head(head.height + 1) : undefined;
+  return {
+    url,
+    height: head.height,
+    newest: newest.head.height,
+    behindS: next === undefined ? 0 : secondsSince(next.tsMs),
+    confirmedS: secondsSince(1000 * head.leaseS),
+  };
+}
+
+function lagFindings(
+  { url, height, newest, behindS, confirmedS }: MirrorLag,
+  code: "downloads-fail" | "url-faulty",
+): readonly HealthFinding[] {
+  if (confirmedS > agesS.stale) {
+    const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so verifying clients refuse it`;
+    return [conclusion(code, why, laggingCure, url)];
+  }
+  if (height >= newest) return [];
+  const why = `${url} serves height ${height} of ${newest}, and has lacked an update for ${formatAge(behindS)}`;
+  return [
+    conclusion(behindS > agesS.grace ? "mirror-behind" : "mirror-copying", why, laggingCure, url),
+  ];
+}

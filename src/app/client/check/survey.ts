@@ -1,0 +1,185 @@
+// Chooses, from the certified trees, the files that stand for what users download.
+
+import { randomInt } from "node:crypto";
+import { limits } from "../../../core/base/index.ts";
+import {
+  type Difference,
+  type Entry,
+  isPlainTreeName,
+  type Leaf,
+  noticesTree,
+} from "../../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
+import { markerDirectory } from "../../shared/repository-layout/index.ts";
+import { isRewritten, sampleFiles } from "../audit/index.ts";
+import { AbsentError, type MirrorClient, streamDifferences } from "../verify/index.ts";
+import { viewOfState } from "../view/index.ts";
+
+export type File = Extract<Leaf, { kind: "file" }>;
+
+/** Something that users request. The path begins with the tree. */
+export type Target =
+  /** `deleted`: the file that the path had until recently. */
+  | { readonly kind: "file" | "deleted"; readonly path: string; readonly file: File }
+  /** A directory, requested without its final slash; or the page of an npm package. */
+  | { readonly kind: "directory" | "packument"; readonly path: string };
+
+/** The state that is checked, and a client that reads it. */
+export interface Certified {
+  readonly client: MirrorClient;
+  readonly head: VerifiedHead;
+}
+
+/** What to request, and the directories of apt suites and of dnf's metadata. */
+export interface Survey {
+  readonly targets: readonly Target[];
+  readonly indexDirectories: readonly string[];
+}
+
+/** Directory nodes that are read at each level. */
+const width = 256;
+/** Bounds on the kinds of files, on the suites, and on the differences that are read. */
+const countsMax = { kinds: 24, indices: 32, groups: 8 };
+/** A cache may have a copy from before this many updates. */
+const recentHeights = 5;
+/** Larger files are not read to their end, bytes. */
+export const wholeBytesMax: number = 16 * 1024 * 1024;
+
+/** Looks up `TREE/PATH`; `undefined` if it is absent. */
+export function entryAt({ client, head }: Certified, path: string): Promise<Entry | undefined> {
+  const [tree = "", ...names] = path.split("/");
+  return client.entry(head, tree, names.join("/")).catch((error: unknown) => {
+    if (!(error instanceof AbsentError)) throw error;
+    return undefined;
+  });
+}
+
+/** Keeps one random item of each kind. */
+class OneOfEach<T> {
+  /** Bound: `countsMax.kinds`. */
+  readonly #kinds = new Map<string, { readonly seen: number; readonly item: T }>();
+
+  offer(kind: string, item: T): void {
+    const { seen = 0, item: kept = item } = this.#kinds.get(kind) ?? {};
+    if (seen === 0 && this.#kinds.size === countsMax.kinds) return;
+    this.#kinds.set(kind, { seen: seen + 1, item: randomInt(seen + 1) === 0 ? item : kept });
+  }
+
+  get items(): readonly T[] {
+    return [...this.#kinds.values()].map(({ item }) => item);
+  }
+}
+
+/** Files take different paths through a host and its proxy by their size and their name. */
+function kindsOf(path: string, { size }: File): readonly string[] {
+  if (size > wholeBytesMax) return ["huge"];
+  if (size > limits.packedBlobBytesMax) return [size > wholeBytesMax / 8 ? "larger" : "large"];
+  return [
+    `tree ${path.slice(0, path.indexOf("/"))}`,
+    ...(/[^\w./-]/.test(path) ? ["escaped"] : []),
+    ...(/\.(gz|xz|tgz)$/.test(path) ? ["compressed"] : []),
+    ...(/\.(txt|html?|sh|md)$/.test(path) ? ["text"] : []),
+  ];
+}
+
+/** The page that pip or npm requests before a file. */
+function pageOf(path: string): Target | undefined {
+  const [, project, name] =
+    /^(.*\/simple\/[^/]+)\/index\.html$|^(.*)\/-\/[^/]+\.tgz$/.exec(path) ?? [];
+  if (project !== undefined) return { kind: "directory", path: project };
+  return name === undefined ? undefined : { kind: "packument", path: name };
+}
+
+/** Surveys a random part of the trees, whose size does not depend on theirs. Files that are taken down are left out. */
+export async function survey(
+  state: Certified,
+  trees: readonly string[] | undefined,
+): Promise<Survey> {
+  const [small, large, pages] = [1, 2, 3].map(() => new OneOfEach<Target>());
+  const metadata = new Set<string>();
+  const isChosen = (path: string): boolean => {
+    const [tree = ""] = path.split("/");
+    return isPlainTreeName(tree) && tree !== noticesTree && (trees?.includes(tree) ?? true);
+  };
+  const onFile = (path: string, file: File): void => {
+    const page = pageOf(path);
+    if (page) pages?.offer(`${page.kind} ${path.includes("@")}`, page);
+    if (isRewritten(path) || path.includes(markerDirectory)) return;
+    const chosen = file.size > limits.packedBlobBytesMax ? large : small;
+    for (const kind of kindsOf(path, file)) chosen?.offer(kind, { kind: "file", path, file });
+  };
+  const onEntry = (path: string, entry: Entry): void => {
+    if (!isChosen(path)) return;
+    if (entry.kind === "file") return onFile(path, entry);
+    if (entry.kind !== "directory" || metadata.size > 4 * countsMax.indices) return;
+    if (!path.includes("/")) metadata.add(`${path}/dists`).add(`${path}/repodata`);
+    if (/\/(dists|repodata)$/.test(path)) metadata.add(path);
+  };
+  await sampleFiles(state.client, state.head.trees, { count: 0, width, trees, onEntry });
+  const indexDirectories = await findIndexDirectories(state, metadata);
+  const all = [
+    ...(await indexTargets(state, indexDirectories)),
+    ...(await recentChanges(state)).filter(({ path }) => isChosen(path) && !isRewritten(path)),
+    ...[small, pages, large].flatMap((one) => one?.items ?? []),
+  ];
+  const notices = await viewOfState(state.client, state.head).notices();
+  const targets: Target[] = [];
+  for (const target of new Map(all.map((one) => [one.path, one])).values())
+    if (
+      !("file" in target) ||
+      (await notices.covering(target.path, target.file.digest)).length === 0
+    )
+      targets.push(target);
+  return { targets, indexDirectories };
+}
+
+async function findIndexDirectories(
+  state: Certified,
+  candidates: Iterable<string>,
+): Promise<readonly string[]> {
+  const found = [...candidates].map(async (path) => {
+    const entry = await entryAt(state, path);
+    if (entry?.kind !== "directory" || entry.count > width) return [];
+    if (path.endsWith("/repodata")) return [path];
+    const suites = await state.client.list(entry.root);
+    return suites.flatMap(({ name, entry: { kind } }) =>
+      kind === "directory" ? `${path}/${name}` : [],
+    );
+  });
+  return (await Promise.all(found)).flat().slice(0, countsMax.indices);
+}
+
+async function indexTargets(
+  state: Certified,
+  directories: readonly string[],
+): Promise<readonly Target[]> {
+  const names = ["InRelease", "Release", "repomd.xml", "repomd.xml.asc"];
+  const paths = directories.flatMap((directory) => names.map((name) => `${directory}/${name}`));
+  const entries = await Promise.all(paths.map((path) => entryAt(state, path)));
+  return paths.flatMap((path, i) => {
+    const file = entries[i];
+    return file?.kind === "file" ? { kind: "file" as const, path, file } : [];
+  });
+}
+
+/** Returns a few files that were recently added, changed or deleted. A cache that ignores its rules gets those wrong. */
+async function recentChanges({ client, head }: Certified): Promise<readonly Target[]> {
+  const changes = new OneOfEach<Target>();
+  const offer = ({ path, before, after }: Difference): void => {
+    const [file, kind] = after ? [after, "file" as const] : [before, "deleted" as const];
+    if (file?.kind === "file" && file.size <= wholeBytesMax)
+      changes.offer(`${kind} ${before?.kind} ${randomInt(3)}`, { kind, path, file });
+  };
+  const read = async (height: number): Promise<void> => {
+    const roots = { before: (await client.head(height)).trees, after: head.trees };
+    let groups = 0;
+    for await (const group of streamDifferences(client, roots)) {
+      for (const difference of group) offer(difference);
+      if (group.length > 0 && ++groups === countsMax.groups) return;
+    }
+  };
+  // The hosts need not keep earlier heights.
+  for (const back of [1, recentHeights])
+    if (head.height > 1) await read(Math.max(1, head.height - back)).catch(() => undefined);
+  return changes.items;
+}

@@ -1,0 +1,99 @@
+import { limits } from "../../../core/base/index.ts";
+import { call, hostHealthEndpoint } from "../../shared/api/index.ts";
+import type { HealthFinding, LocalHost, SelfReport } from "../../shared/health/index.ts";
+import { conclusion, observation, oneLine } from "../../shared/health/index.ts";
+import { hostCure, proxyCure } from "./blame.ts";
+import { download, downloadHead, type Failure, type Source } from "./downloads.ts";
+import type { Target } from "./survey.ts";
+
+/** A host that responds at a URL which users request. */
+export interface PublicHost {
+  readonly name: string;
+  readonly url: string;
+  readonly report: SelfReport;
+  readonly local: LocalHost | undefined;
+}
+
+/** A request that fails for the users of a URL. */
+export interface BrokenPath {
+  readonly host: PublicHost;
+  readonly isSlow: boolean;
+  readonly why: string;
+  readonly next: string;
+}
+
+/** Returns the status of the host with a key, if it responds at a URL. */
+export async function reportAt(url: string, nodeKey: string): Promise<SelfReport | undefined> {
+  const options = { timeoutMs: 3000, deadlineMs: 3000 };
+  const json = await call(url, hostHealthEndpoint, { mode: "known" }, options).catch(
+    () => undefined,
+  );
+  const { report } = observation(url, json, 0);
+  return report?.nodeKey === nodeKey ? report : undefined;
+}
+
+/** The URL that bypasses a proxy. A host elsewhere names only its port, so that it can direct no request to a third party. */
+function ownUrlOf({ url, report, local }: PublicHost): string | undefined {
+  const port = report.health?.port;
+  return local?.ownUrl ?? (port ? `http://${new URL(url).hostname}:${port}` : undefined);
+}
+
+/** Downloads the targets of a height through a host's URL. Returns the first failure; the others mostly share its cause. */
+export async function tryUserPaths(
+  host: PublicHost,
+  { targets, height }: { readonly targets: readonly Target[]; readonly height: number },
+): Promise<BrokenPath | undefined> {
+  // A cache may have kept the status too.
+  const own = host.local && (await reportAt(host.local.ownUrl, host.report.nodeKey));
+  if ((own ?? host.report).height < height) return undefined;
+  for (const target of [...targets, undefined]) {
+    const request = (source: Source): Promise<Failure | undefined> =>
+      target ? download(source, target) : downloadHead(source);
+    const failure = await request({ url: host.url, height });
+    if (failure === undefined) continue;
+    const ownUrl = ownUrlOf(host);
+    const isReachable =
+      ownUrl && ownUrl !== host.url && (await reportAt(ownUrl, host.report.nodeKey));
+    const direct = isReachable
+      ? { url: ownUrl, failure: await request({ url: ownUrl, height }) }
+      : undefined;
+    return explain(host, { target, failure, direct, isDirect: ownUrl === host.url });
+  }
+  return undefined;
+}
+
+interface Comparison {
+  /** `undefined` for the newest state. */
+  readonly target: Target | undefined;
+  readonly failure: Failure;
+  /** The same request on the host's own port, if that is reachable. */
+  readonly direct: { readonly url: string; readonly failure: Failure | undefined } | undefined;
+  /** Whether the public URL is the host's own port. */
+  readonly isDirect: boolean;
+}
+
+function explain(host: PublicHost, { target, failure, direct, isDirect }: Comparison): BrokenPath {
+  const what = target
+    ? `${host.url}/${oneLine(target.path, 300)}`
+    : `the newest state from ${host.url}`;
+  const ofHost = direct ? direct.failure : isDirect || failure.hostCode ? failure : undefined;
+  const comparison = direct
+    ? `; on the own port of ${host.name}, ${direct.url}, it ${direct.failure ? `fails too: ${direct.failure.detail}` : "works"}`
+    : "";
+  const isLarge = target?.kind === "file" && target.file.size > limits.packedBlobBytesMax;
+  const usesSendfile = host.report.health?.usesSendfile === true;
+  return {
+    host,
+    isSlow: failure.kind === "slow",
+    why: `users cannot download ${what}: ${failure.detail}${comparison}`,
+    next: ofHost ? hostCure(ofHost) : proxyCure(failure, { isLarge, usesSendfile }),
+  };
+}
+
+/** One host's word must not fail the check, unless it is the operator's own or no other serves the files. */
+export function brokenPathFinding(
+  { host, isSlow, why, next }: BrokenPath,
+  { isVital }: { readonly isVital: boolean },
+): HealthFinding {
+  return conclusion(isVital && !isSlow ? "downloads-fail" : "url-faulty", why, next, host.name);
+}

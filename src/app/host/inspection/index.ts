@@ -1,0 +1,8 @@
+/**
+ * Examines the homes on this machine from outside their hosts: settings, keys, the process, and why it ended. Start with
+ * `local-hosts.ts`.
+ */
+
+export { keyFindings } from "./key-findings.ts";
+export { clearLastFailure, recordLastFailure } from "./last-failure.ts";
+export { findLocalHosts, homeFindings, type InspectedHost, serveFindings } from "./local-hosts.ts";

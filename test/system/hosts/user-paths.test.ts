@@ -1,0 +1,271 @@
+// Tier: ci
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdtemp, readdir, rm } from "node:fs/promises";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, describe, type TestContext, test } from "node:test";
+import { createTestnet } from "../../../src/app/host/setup/index.ts";
+import type { HealthFinding } from "../../../src/app/shared/health/index.ts";
+import { put } from "../../support/clients/ecosystem.ts";
+import { debOf, npmOf } from "../../support/clients/package-files.ts";
+import { editConfig } from "../../support/hosts/edit-config.ts";
+import { Net, smalti, until } from "../../support/hosts/net.ts";
+import { serveStatic } from "../../support/http/download-site.ts";
+import { HostileServer, on } from "../../support/http/hostile-server.ts";
+import { passOn } from "../../support/http/local-server.ts";
+
+describe("check follows the paths of users", () => {
+  let net: Net;
+  /** It is at the writer's public URL. */
+  let proxy: HostileServer;
+  let trick: HostileServer["trick"] | undefined;
+  const at = (...names: string[]): string => join(net.directory, ...names);
+
+  before(async () => {
+    const directory = await mkdtemp(join(tmpdir(), "smalti-paths-"));
+    // The writer listens on the port of a reader that is never started.
+    net = new Net(
+      await createTestnet({ directory, writers: 1, readers: 1, logLevel: "info" }),
+      directory,
+    );
+    const [writer, spare] = [net.host("w0"), net.host("r0")];
+    proxy = await HostileServer.open(spare.http, Number(new URL(writer.http).port));
+    proxy.trick = async (request, response) => {
+      if (!(await trick?.(request, response))) passOn(request, response, spare.http);
+      return true;
+    };
+    await editConfig(at("w0"), {
+      http: { listen: new URL(spare.http).host, external: writer.http, sendfile: true },
+    });
+    await rm(at("r0"), { recursive: true });
+    await writer.start();
+    await net.must("key", "create", "archive");
+    await net.must("key", "sign", "archive", "repo/dists/*/Release");
+    await put(at("in/1.deb"), debOf("demo", "1"));
+    await put(at("in/1.tgz"), npmOf("@demo/thing", "1.0.0"));
+    await net.must("add", "repo", at("in/1.deb"), at("in/1.tgz"));
+    await put(at("files/large"), randomBytes(400_000));
+    await put(at("files/a b+c"), "odd");
+    await publish("first");
+  });
+  after(async () => {
+    await net?.stop();
+    await proxy?.close();
+  });
+
+  /** Makes the proxy misbehave during a test. */
+  function play(t: TestContext, fault: HostileServer["trick"]): void {
+    trick = fault;
+    t.after(() => {
+      trick = undefined;
+    });
+  }
+
+  async function publish(text: string): Promise<void> {
+    await put(at("files/news"), text);
+    await net.must("publish", at("files"), "files", "--checksum");
+  }
+
+  async function check(...args: string[]) {
+    const { code, stdout, stderr } = await smalti(["check", "-o", "json", ...args], {
+      home: at("w0"),
+    });
+    assert.notEqual(stdout, "", stderr);
+    const { problems, notes, mirrors } = JSON.parse(stdout);
+    const findings: HealthFinding[] = [...problems, ...notes].filter(
+      ({ severity }) => severity !== "note",
+    );
+    const text = findings
+      .map(({ code: name, why, next }) => `${name}: ${why} → ${next}`)
+      .join("\n");
+    return { code, text, mirrors };
+  }
+
+  const untilHealthy = (): Promise<void> =>
+    until(async () => (await check("--strict")).code === 0, 60_000, "check passes");
+
+  test("without a fault, it is healthy", untilHealthy);
+
+  const status = (code: number) => (_: IncomingMessage, response: ServerResponse) =>
+    void response.writeHead(code).end();
+  const faults = [
+    [
+      "large files get 503",
+      /^\/files\/large/,
+      status(503),
+      /own port.* works → .*sendfile = false/,
+    ],
+    ["a tree is denied", /^\/repo\//, status(403), /HTTP 403.* → .*access rules/],
+    ["an escaped name is not passed on", /%20/, status(400), /a b\+c: HTTP 400.* → .*unchanged/],
+    [
+      "a body is changed",
+      /^\/files\/(news|a%20)/,
+      (_, response) => void response.end("other"),
+      /not the published ones/,
+    ],
+    [
+      "a transfer breaks off",
+      /^\/files\/large/,
+      (_, response) =>
+        void response
+          .writeHead(200, { "content-length": 400_000 })
+          .write("x", () => response.destroy()),
+      /ECONNRESET.* → .*temporary files/,
+    ],
+    [
+      "a cache keeps an old index",
+      /InRelease/,
+      (_, response) => void response.writeHead(200, { "smalti-height": 1 }).end("old"),
+      /of height 1, not .* → purge the cache/,
+    ],
+    [
+      "a redirect loops",
+      /^\/files\/(news|a%20)/,
+      ({ url }, response) => void response.writeHead(301, { location: url }).end(),
+      /redirects in a loop/,
+    ],
+    [
+      "npm is sent to another address",
+      /^\/repo\/@demo%2fthing$/,
+      (_, response) => {
+        const dist = { tarball: "http://127.0.0.1:1/repo/@demo/thing/-/thing-1.0.0.tgz" };
+        response.end(JSON.stringify({ versions: { "1.0.0": { dist } } }));
+      },
+      /sends npm to http:\/\/127.0.0.1:1.* → set \[http\] external/,
+    ],
+    [
+      "the proxy has a wrong port",
+      /./,
+      status(502),
+      /runs and responds at (\S+), .* → make the proxy pass requests to \1/,
+    ],
+  ] as const satisfies readonly (readonly [string, RegExp, Parameters<typeof on>[1], RegExp])[];
+
+  for (const [name, path, respond, expected] of faults)
+    test(`it fails if ${name}`, async (t) => {
+      play(t, on(path, respond));
+      const { code, text } = await check();
+      assert.match(text, expected);
+      assert.notEqual(code, 0);
+    });
+
+  test("it warns of a limit on uploads", async (t) => {
+    play(
+      t,
+      ({ headers }, response) =>
+        Number(headers["content-length"]) > 1e6 && Boolean(response.writeHead(413).end()),
+    );
+    assert.match((await check()).text, /upload-refused.*client_max_body_size/);
+  });
+
+  test("audit fails if only signed requests succeed", async (t) => {
+    play(
+      t,
+      ({ url, headers }, response) =>
+        url === "/files/large" &&
+        !headers["accept-signature"] &&
+        Boolean(response.writeHead(503).end()),
+    );
+    const { code, stdout } = await net.run("audit", proxy.url, "--full");
+    assert.deepEqual([code, /missing files\/large: HTTP 503/.test(stdout)], [7, true]);
+  });
+
+  const release = (fields: string): string =>
+    `Suite: stable\n${fields}SHA256:\n ${"0".repeat(64)} 1 main/binary-all/Packages\n`;
+  for (const [name, files, expected] of [
+    [
+      "has expired",
+      { "dists/stable/Release": release("Valid-Until: Sat, 01 Jan 2000 00:00:00 UTC\n") },
+      /expired at 2000/,
+    ],
+    [
+      "is dated ahead",
+      { "dists/stable/Release": release("Date: Fri, 01 Jan 2100 00:00:00 UTC\n") },
+      /in the future/,
+    ],
+    [
+      "lists another index",
+      { "dists/stable/Release": release(""), "dists/stable/main/binary-all/Packages": "x" },
+      /Packages, which has other content/,
+    ],
+  ] as const)
+    test(`it fails if a Release ${name}`, async (t) => {
+      const directory = await mkdtemp(at("archive-"));
+      for (const [path, text] of Object.entries(files)) await put(join(directory, path), text);
+      await net.must("publish", directory, "own");
+      t.after(() => net.must("rm", "own/dists", "--max-delete", "100%"));
+      const { code, text } = await check();
+      assert.match(text, expected);
+      assert.equal(code, 7);
+    });
+
+  test("it verifies an index with the published key", async () => {
+    await net.must("key", "create", "other");
+    for (const [name, code] of [
+      ["other", 7],
+      ["archive", 0],
+    ] as const) {
+      await put(at("key/key.asc"), await net.must("key", "show", name));
+      await net.must("publish", at("key"), "repo", "--checksum");
+      const checked = await check();
+      assert.equal(checked.code, code, checked.text);
+    }
+  });
+
+  test("it takes the link of a static mirror, and reports its lag and its faults", async (t) => {
+    await net.must("export", at("www"), "--tree", "files");
+    const server = await serveStatic(at("www"));
+    t.after(() => server.close());
+    const link = `${server.url}/files/#smalti=${(await net.host("w0").status()).group}`;
+    assert.equal((await check(link, "--strict")).code, 0);
+    await publish("second");
+    const [{ height, newest }] = (await check(link)).mirrors;
+    assert.equal(newest - height, 1);
+    await rm(at("www/files/large"));
+    assert.match((await check(link)).text, /downloads-fail.*large: HTTP 404/);
+  });
+
+  test("it reports an expired grant, as publish does", async () => {
+    const key =
+      (await net.must("keys", "gen", "publisher", "--out", at("job.json"))).match(
+        /[0-9a-f]{64}/,
+      )?.[0] ?? "";
+    await net.must("publisher", "grant", key, "job", "--until", "1s");
+    await until(async () => /grant-expired/.test((await check()).text), 30_000, "it has expired");
+    assert.match(
+      (await net.run("publish", at("key"), "job", "--key", at("job.json"))).stderr,
+      /expired at/,
+    );
+    await net.must("publisher", "revoke", key);
+    await untilHealthy();
+  });
+
+  test("it tells deleted content from a full disk, and the host logs when that begins", async () => {
+    const large = at("w0/data/blobs/large");
+    for (const name of await readdir(large)) await rm(join(large, name), { recursive: true });
+    const { text } = await check();
+    assert.match(text, /volume-gone/);
+    assert.doesNotMatch(text, /disk-full/);
+    await until(
+      () => /volume-gone.*a finding begins|a finding begins.*volume-gone/.test(net.host("w0").log),
+      30_000,
+      "it is logged",
+    );
+    await net.host("w0").end();
+    await put(join(large, ".volume"), "");
+    await net.host("w0").start();
+    await smalti(["fsck", "--repair"], { home: at("w0") });
+    await publish("second");
+    await untilHealthy();
+  });
+
+  test("it says why a host has ended", async () => {
+    await net.host("w0").end();
+    await put(at("w0/config/genesis.json"), "{");
+    await smalti(["start"], { home: at("w0") });
+    const { stdout } = await net.run("check");
+    assert.match(stdout, /does not run, and its last error was: .*genesis/);
+  });
+});
