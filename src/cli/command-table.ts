@@ -253,7 +253,7 @@ export const commandTable: readonly CommandGroup[] = [
     heading: "Diagnostics",
     commands: [
       {
-        usage: "check",
+        usage: "check [link]",
         description: "probe the network's health: what is wrong, and what to do",
         load: async () => (await import("./diagnostics/check-command.ts")).checkCommand,
       },

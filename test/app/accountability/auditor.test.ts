@@ -83,7 +83,12 @@ test("an auditor asks for the repair of current content that it lacks, but not o
         recordOutcome: (_: string, outcome: string) => outcomes.push(outcome),
       },
     },
-    archive: { isAvoided: () => false, directories, height: heightOf },
+    archive: {
+      isAvoided: () => false,
+      directories,
+      height: heightOf,
+      heightAt: () => servedHeight,
+    },
     heads: { servedHeight },
     config: { durability: { audit_every_s: 60 } },
     content: {

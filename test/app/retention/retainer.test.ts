@@ -11,6 +11,12 @@ import type { Digest } from "../../../src/core/base/index.ts";
 import type { StateStore } from "../../../src/io/ports/index.ts";
 import { noTakedowns } from "../../support/storage/no-takedowns.ts";
 
+const archive = {
+  height: (n: number) => ({ tsMs: n, trees: n }),
+  publishedMs: (n: number) => n,
+  heightAt: (tsMs: number, newest: number) => Math.min(tsMs, newest),
+} as unknown as Archive;
+
 /** The changes of a tree, one path per height. */
 type History = readonly (readonly [path: string, digest: string | undefined])[];
 
@@ -32,7 +38,7 @@ test("property: only content that a retained height still has is fetched", async
         holdings: new MirroredTrees([], state, { isNew: true, hasAdoptionQuota: false }),
         retain: { heights, history: "all", daily: 0, monthly: 0, every_s: 3600 },
         state,
-        archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
+        archive,
         newest: () => newest,
         fileLookup: (trees) => (_, name) => at(Number(trees), name) as Digest | undefined,
       });
@@ -66,7 +72,7 @@ test("the file of a part is fetched if its target has it, even if a later stage 
     holdings: new MirroredTrees(["tree"], state, { isNew: true, hasAdoptionQuota: false }),
     retain: { heights: "1", history: "all", daily: 0, monthly: 0, every_s: 3600 },
     state,
-    archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
+    archive,
     newest: () => 3,
     fileLookup: () => (tree) => (tree === "tree" ? "switched" : "later") as Digest,
   });
@@ -84,7 +90,7 @@ test("a host that catches up and keeps all heights looks up only the files that 
     holdings: new MirroredTrees([], state, { isNew: true, hasAdoptionQuota: false }),
     retain: { heights: "all", history: "all", daily: 0, monthly: 0, every_s: 3600 },
     state,
-    archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
+    archive,
     newest: () => 3,
     fileLookup: () => () => void lookups++,
   }).needAt(1);
@@ -101,7 +107,7 @@ test("a host that skips heights still keeps those before them, and collects once
       holdings: new MirroredTrees([], state, { isNew: true, hasAdoptionQuota: false }),
       retain: { heights, history: "all", daily: 0, monthly: 0, every_s: 3600 },
       state,
-      archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
+      archive,
       newest: () => 5,
       fileLookup: () => () => undefined,
     });

@@ -25,8 +25,9 @@ test("a view advances hourly, and never early", async () => {
   assert.deepEqual(await Promise.all(heights), [0, 0, 60, 60, 120, newest]);
 });
 
-test("the lease overrules a wrong clock", async () => {
-  for (const hour of [0, 999]) assert.equal(await viewAt(hour, 170).heightOf("a"), 120);
+test("neither this host's clock nor those of the writers alone can end a period", async () => {
+  assert.equal(await viewAt(999, 170).heightOf("a"), 120);
+  assert.equal(await viewAt(170, 999).heightOf("a"), 120);
 });
 
 test("only an existing height of the same tree is expedited", async () => {

@@ -64,7 +64,9 @@ describe("a sole writer whose clock is a year ahead", () => {
   }
   async function aptAccepts(): Promise<boolean> {
     const source = `deb [signed-by=${at("key.asc")}] ${net.host("w0").http}/repo stable main`;
-    const flags = await aptBelow(await mkdtemp(at("apt-")), source);
+    const flags = await aptBelow(await mkdtemp(at("apt-")), source, {
+      "Acquire::Check-Date": "true",
+    });
     return (await runTool("apt-get", [...flags, "--error-on=any", "update"])).code === 0;
   }
 
@@ -82,7 +84,9 @@ describe("a sole writer whose clock is a year ahead", () => {
     // The publisher is on the same machine.
     const { NODE_OPTIONS = "" } = process.env;
     process.env["NODE_OPTIONS"] = `--require=${at("clock.cjs")}`;
-    await add("3").finally(() => Object.assign(process.env, { NODE_OPTIONS }));
+    await add("3")
+      .then(() => add("4"))
+      .finally(() => Object.assign(process.env, { NODE_OPTIONS }));
     assert.match((await net.run("epoch", "reset-time")).stderr, /CLOCK_WRONG/);
     await put(clock, "0");
     assert.equal(await aptAccepts(), false);

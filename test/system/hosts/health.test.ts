@@ -207,7 +207,7 @@ const faults: readonly Row[] = [
   ["a reader's disk is full", "disk-full", /^r0 .*add space/, false, fill("r0")],
   [
     "a volume is gone",
-    "disk-full",
+    "volume-gone",
     /^w1: .*mount/,
     false,
     () => {
@@ -445,13 +445,13 @@ const soleWriter: readonly Row[] = [
   [
     "its clock was ahead",
     "time-ahead",
-    /s ahead of its clock.*wait/,
-    false,
+    /s ahead of its clock.*reset-time/,
+    true,
     async () => {
       await net.restart("w0", {}, 330_000);
       await publish("third", 100);
       await net.restart("w0");
-      return () => undefined;
+      return () => void net.must("epoch", "reset-time");
     },
   ],
 ];

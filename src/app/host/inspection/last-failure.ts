@@ -16,6 +16,7 @@ export async function recordLastFailure(home: string, error: unknown): Promise<v
   await writeFile(fileIn(home), `${text}\n`, { mode: 0o600 }).catch(() => undefined);
 }
 
+/** Records that the program works again. */
 export async function clearLastFailure(home: string): Promise<void> {
   await rm(fileIn(home), { force: true }).catch(() => undefined);
 }
