@@ -3,6 +3,7 @@ import { Command, CommanderError } from "commander";
 import { version } from "../app/host/config/version.ts";
 import { exitCodes } from "./lib/exit-codes.ts";
 import { describeKeySources, refuseSharedInput } from "./lib/key-sources.ts";
+import { refuseIdleOptions } from "./lib/option-rules.ts";
 import { printable } from "./lib/printable.ts";
 import { redactSecrets } from "./lib/redact.ts";
 
@@ -21,7 +22,10 @@ export async function parse(
     .enablePositionalOptions();
   define(program);
   describeKeySources(program);
-  program.hook("preAction", (_, command) => refuseSharedInput(command));
+  program.hook("preAction", (_, command) => {
+    refuseSharedInput(command);
+    refuseIdleOptions(command);
+  });
   onUsageErrors(program, program.name());
   await program.parseAsync(args, { from: "user" }).catch((error: unknown) => {
     if (!(error instanceof CommanderError)) throw error;

@@ -31,7 +31,7 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
+import { hostsToShow, runsSoleWriter, withPrivateFindings } from "../lib/known-hosts.ts";
 import { printJson, printLine } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
 import { trustLink } from "../trees/link-trust.ts";
@@ -124,7 +124,11 @@ async function check(link: string | undefined, flags: CheckFlags): Promise<void>
       problems,
       notes: findings.filter((one) => !problems.includes(one)),
     });
-  } else printReport(verdict, report, { isMirror: ofMirror !== undefined });
+  } else
+    printReport(verdict, report, {
+      isMirror: ofMirror !== undefined,
+      isAlone: !linked && (await runsSoleWriter(options, trust)),
+    });
   if (ok) return;
   const { writers, faults } = trust.network;
   if (silent.length === writers.length)
@@ -143,7 +147,7 @@ async function check(link: string | undefined, flags: CheckFlags): Promise<void>
 function printReport(
   verdict: HealthVerdict,
   { height, mirrors, findings }: NetworkReport,
-  { isMirror }: { readonly isMirror: boolean },
+  { isMirror, isAlone }: { readonly isMirror: boolean; readonly isAlone: boolean },
 ): void {
   const serves = `${isMirror ? "the mirror" : "a quorum"} serves height ${height}`;
   const headlines = {
@@ -157,6 +161,12 @@ function printReport(
   for (const finding of findings) printLine(findingText(finding));
   const unchecked = isMirror ? "the hosts" : "backups on other machines, unlisted readers";
   printLine(pc.dim(`not checked: ${unchecked}, and most files (see: smalti audit URL)`));
+  if (isAlone)
+    printLine(
+      pc.dim(
+        `not checked: the clock, which the only writer shares with this command; it shows ${new Date().toISOString()}`,
+      ),
+    );
 }
 
 function lagText({ url, height, newest, behindS, confirmedS }: MirrorLag): string {

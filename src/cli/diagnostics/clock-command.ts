@@ -5,6 +5,7 @@ import { CodedError } from "../../core/base/index.ts";
 import type { TimeInterval } from "../../core/time/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, withOutput, withTrust } from "../lib/context.ts";
+import { runsSoleWriter } from "../lib/known-hosts.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "../members/change.ts";
 
@@ -36,7 +37,7 @@ async function clock(options: ClockOptions): Promise<void> {
     await writeFile(options.report, `${JSON.stringify({ responses }, undefined, 2)}\n`);
   const spreadMs = clockSpreadMs(clocks.filter((hostClock) => !isWrong(hostClock, reading)));
   if (options.output === "json") printJson({ agreed: agreed ?? null, spreadMs, clocks });
-  else printClocks(reading, spreadMs);
+  else printClocks(reading, spreadMs, { isAlone: await runsSoleWriter(options, trust) });
   if (agreed === undefined)
     throw new CodedError(
       "NO_QUORUM",
@@ -44,7 +45,11 @@ async function clock(options: ClockOptions): Promise<void> {
     );
 }
 
-function printClocks(reading: ClockReading, spreadMs: number): void {
+function printClocks(
+  reading: ClockReading,
+  spreadMs: number,
+  { isAlone }: { readonly isAlone: boolean },
+): void {
   const { agreed, clocks } = reading;
   printTable(
     ["clock", "ahead of this machine", ""],
@@ -59,6 +64,12 @@ function printClocks(reading: ClockReading, spreadMs: number): void {
     ]),
   );
   if (agreed === undefined) return;
+  if (isAlone) {
+    printLine(
+      `accuracy: unknown, since the only writer is on this machine; its clock shows ${new Date().toISOString()}`,
+    );
+    return;
+  }
   printLine(`precision: the clocks that agree are within ${secondsText(spreadMs)} of one another`);
   const isAccurate = agreed.fromMs <= 0 && agreed.toMs >= 0;
   const aheadMs = (agreed.fromMs + agreed.toMs) / 2;

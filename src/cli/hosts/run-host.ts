@@ -1,7 +1,6 @@
 import { loadConfig } from "../../app/host/config/index.ts";
 import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
 import type { HostPorts, RunningNode } from "../../app/host/node/index.ts";
-import { hasCode } from "../../core/base/index.ts";
 import { exitCodeOf, printStderr, surviveOutputErrors } from "../lib/output.ts";
 import { surviveHangup } from "./hangup.ts";
 import { tuneHeapGrowth } from "./heap-growth.ts";
@@ -27,8 +26,7 @@ export async function runHost(home: string, task: Task = async () => undefined):
     await runUntil(stop, home, task);
     await clearLastFailure(home);
   } catch (error) {
-    // That concerns another process, which runs.
-    if (!hasCode(error, "IDENTITY_IN_USE")) await recordLastFailure(home, error);
+    await recordLastFailure(home, error);
     const { reportFailure } = await import("../failure.ts");
     await whenLogIdle();
     process.exitCode = await reportFailure(error);

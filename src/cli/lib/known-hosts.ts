@@ -77,3 +77,9 @@ export async function withPrivateFindings(
     ...own,
   ]);
 }
+
+/** Whether the only writer is on this machine, so that a comparison of their clocks says nothing. */
+export async function runsSoleWriter(options: CommonOptions, { network }: Trust): Promise<boolean> {
+  const locals = network.writers.length === 1 ? await findLocalHosts(homeDirectory(options)) : [];
+  return locals.some(({ nodeKey }) => nodeKey === network.writers[0]?.nodeKey);
+}

@@ -5,8 +5,10 @@ import type { Command } from "commander";
 import { resolveDirectory } from "../../app/client/local/index.ts";
 import { PackageFolder } from "../../app/client/repository/index.ts";
 import { TreeGuard } from "../../app/client/watch/index.ts";
+import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { hasCode } from "../../core/base/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { runHost } from "../hosts/run-host.ts";
 import type { CommonOptions } from "../lib/context.ts";
@@ -108,7 +110,11 @@ async function serve(
     throw new ConfigError("USAGE", "--quiet-time needs --watch, and takes 1s to 1d");
   if ((options.suiteFolders ?? options.gpgKey) && !options.packages)
     throw new ConfigError("USAGE", "--suite-folders and --gpg-key need --packages");
-  const prepared = await prepareHome(home, tree, options);
+  const prepared = await prepareHome(home, tree, options).catch(async (error: unknown) => {
+    // After a wrong command line, the host of that home may well be running.
+    if (!hasCode(error, "USAGE")) await recordLastFailure(home, error);
+    throw error;
+  });
   // An interrupted publication raises its signal again, which must not kill the host while it closes its files.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
   await runHost(home, (node) => publishThrough(node, prepared, { directory, tree, options }));
@@ -163,20 +169,25 @@ async function publishThrough(
     deletes: flags.delete === true,
     connect: async () => openClient(await current()),
   });
+  const onCurrent = (): Promise<void> =>
+    folder.skipReason === undefined
+      ? clearLastFailure(home.directory)
+      : recordLastFailure(home.directory, folder.skipReason);
   const watching =
-    flags.watch && (await startWatching({ ...flags, directory, guard, publishWith }));
+    flags.watch && (await startWatching({ ...flags, directory, guard, publishWith, onCurrent }));
   // A later run with --watch must know what this one has published.
   const publishOnce = async (): Promise<void> => {
     const heights: number[] = [];
     const record = (agreed: number): number => heights.push(agreed);
     await publishWith({ onPublished: record, onUnchanged: record });
     for (const agreed of heights) await guard.onAgreed(agreed);
+    await onCurrent();
   };
   try {
-    const isPublished = await publishFirst(
-      watching?.publishAll ?? publishOnce,
-      flags.watch === true && height > 0,
-    );
+    const isPublished = await publishFirst(watching?.publishAll ?? publishOnce, {
+      home: home.directory,
+      mayFail: flags.watch === true && height > 0,
+    });
     if (flags.packages) await repository.printUsage(publicUrl(addresses));
     printServing(tree, (await loadNewestTrust(local)).network, addresses);
     await watching?.follow(isPublished);
@@ -189,7 +200,10 @@ async function publishThrough(
  * Waits for a quorum, which may need this host. Other failures reject, or return false with `mayFail`: a service that
  * restarts must keep serving, whatever is in its directory.
  */
-async function publishFirst(publishAll: () => Promise<void>, mayFail: boolean): Promise<boolean> {
+async function publishFirst(
+  publishAll: () => Promise<void>,
+  { home, mayFail }: { readonly home: string; readonly mayFail: boolean },
+): Promise<boolean> {
   for (let pauseMs = retryMs.first; ; pauseMs = Math.min(2 * pauseMs, retryMs.max))
     try {
       await publishAll();
@@ -197,6 +211,7 @@ async function publishFirst(publishAll: () => Promise<void>, mayFail: boolean): 
     } catch (error) {
       const lacksQuorum = exitCodeOf(error) === exitCodes.noQuorum;
       if (!lacksQuorum && !mayFail) throw error;
+      await recordLastFailure(home, error);
       await reportRetry(error);
       if (!lacksQuorum) return false;
       await sleep(pauseMs);

@@ -12,7 +12,7 @@ import {
   UnfinishedFiles,
   untilQuiet,
 } from "../../app/client/watch/index.ts";
-import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
+import { recordLastFailure } from "../../app/host/inspection/index.ts";
 import { hasCode } from "../../core/base/index.ts";
 import { reportFailure } from "../failure.ts";
 import { homeDirectory, stateDirectory } from "../lib/context.ts";
@@ -24,6 +24,8 @@ interface WatchFlags extends PublishFlags {
   readonly directory: string;
   readonly quietTime?: number;
   readonly guard: TreeGuard;
+  /** Called whenever the tree has caught up with the directory. */
+  readonly onCurrent: () => Promise<void>;
   readonly publishWith: (more: Partial<PublishFlags>) => Promise<void>;
 }
 
@@ -71,7 +73,7 @@ export async function startWatching(flags: WatchFlags): Promise<Watching> {
       },
       publication,
     );
-    await clearLastFailure(homeDirectory(flags));
+    await flags.onCurrent();
     if (isPaused) printStderr("the directory and the tree agree again; watching goes on");
     isPaused = false;
   };

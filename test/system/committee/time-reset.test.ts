@@ -73,10 +73,13 @@ describe("a sole writer whose clock is a year ahead", () => {
   test("ignores the jump while it runs", async () => {
     clock = await restartWriters(net, 0);
     await put(clock, String(365 * dayMs));
+    await assert.rejects(add("2"), /clock of this writer has jumped/);
+    await net.must("epoch", "end");
+    assert.match((await net.run("check")).stdout, /clock-jumped/);
+    await put(clock, "0");
     await add("2");
     assert.ok(isRecent(await (await newClient(net)).newestHead()));
     assert.ok(await aptAccepts());
-    assert.match((await net.run("check")).stdout, /clock-jumped/);
   });
 
   test("after a start with that clock, one command makes apt accept the repository again", async () => {
@@ -87,13 +90,22 @@ describe("a sole writer whose clock is a year ahead", () => {
     await add("3")
       .then(() => add("4"))
       .finally(() => Object.assign(process.env, { NODE_OPTIONS }));
-    assert.match((await net.run("epoch", "reset-time")).stderr, /CLOCK_WRONG/);
+    assert.match(
+      (await net.run("epoch", "reset-time", new Date().toISOString())).stderr,
+      /CLOCK_WRONG/,
+    );
     await put(clock, "0");
     assert.equal(await aptAccepts(), false);
+    const embargo = ["--embargo", new Date(Date.now() + dayMs).toISOString()];
+    assert.match(
+      (await net.run("publish", at("key.asc"), "secret/key", ...embargo)).stderr,
+      /would end early/,
+    );
+    assert.match((await net.run("epoch", "reset-time", "2020-01-01T00:00Z")).stderr, /CLOCK_WRONG/);
     const checked = await net.run("check");
     assert.notEqual(checked.code, 0);
     assert.match(checked.stdout, /smalti epoch reset-time/);
-    await net.must("epoch", "reset-time");
+    await net.must("epoch", "reset-time", new Date().toISOString());
     await until(aptAccepts, 30_000, "apt accepts the repository");
     await add("6");
     assert.ok(await aptAccepts());

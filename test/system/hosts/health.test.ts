@@ -451,7 +451,7 @@ const soleWriter: readonly Row[] = [
       await net.restart("w0", {}, 330_000);
       await publish("third", 100);
       await net.restart("w0");
-      return () => void net.must("epoch", "reset-time");
+      return () => void net.must("epoch", "reset-time", new Date().toISOString());
     },
   ],
 ];

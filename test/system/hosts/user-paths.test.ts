@@ -256,8 +256,8 @@ describe("check follows the paths of users", () => {
     await net.host("w0").end();
     await put(join(large, ".volume"), "");
     await net.host("w0").start();
+    await smalti(["blobs", "seed", at("files")], { home: at("w0") });
     await smalti(["fsck", "--repair"], { home: at("w0") });
-    await publish("second");
     await untilHealthy();
   });
 

@@ -230,9 +230,10 @@ export const members = {
       for (const name of model.writers) ground.setClock(name, aheadMs);
       model.hadWrongClock = true;
       await sleep(20_000);
-      await publish();
+      if (aheadMs < limits.clockAheadMs) await publish();
+      else await sleep(120_000);
       for (const name of model.writers) ground.setClock(name, 0);
-      await world.type("epoch", "reset-time", ...world.signing());
+      await world.type("epoch", "reset-time", new Date().toISOString(), ...world.signing());
       await entered(world);
       await publish();
       const { heights } = JSON.parse(await world.type("log", "-n", "1", "-o", "json"));

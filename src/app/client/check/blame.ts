@@ -64,7 +64,7 @@ const exportAgain =
 /** The cure for a failure of a web server with an exported copy. */
 export function staticCure({ kind, detail }: Failure): string {
   if (/^HTTP 40[13]/.test(detail))
-    return "give the web server read access to all files of the export, and correct its access rules";
+    return "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules";
   if (kind === "transfer") return "see the error log of the web server";
   if (kind === "slow") return "raise the bandwidth limit of the web server";
   if (kind === "address") return "correct the redirects of the web server";

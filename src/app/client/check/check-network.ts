@@ -26,7 +26,12 @@ import { grantFindings } from "./grant-findings.ts";
 import { indexFindings } from "./indices.ts";
 import { explainLocally, type NamedObservation } from "./local-causes.ts";
 import { lostHeights } from "./lost-heights.ts";
-import { checkStaticMirror, type MirrorLag, staticHead } from "./static-mirror.ts";
+import {
+  checkStaticMirror,
+  explainUnknownUrl,
+  type MirrorLag,
+  staticHead,
+} from "./static-mirror.ts";
 import { type Certified, survey } from "./survey.ts";
 import { uploadFindings } from "./upload-findings.ts";
 import { brokenPathFinding, tryUserPaths } from "./user-paths.ts";
@@ -145,6 +150,8 @@ async function explainSilent(
   const explain = async (seen: NamedObservation): Promise<readonly HealthFinding[] | undefined> => {
     const mayBeStatic = state && !seen.isWriter && seen.failure?.startsWith("HTTP");
     const mirror = mayBeStatic && (await staticHead(state.trust, seen.url));
+    if (!mirror && !seen.isWriter && seen.local === undefined)
+      return explainUnknownUrl(seen, { isVital: seen.url === subject });
     if (!mirror) return explainLocally(seen).then((finding) => finding && [finding]);
     const checked = await checkStaticMirror(mirror, state, { isVital: seen.url === subject });
     mirrors.push(checked.lag);
@@ -218,8 +225,8 @@ function timeFindings(
   return [
     conclusion(
       "network-time-ahead",
-      `the network's time is ${formatAge(aheadMs / 1000)} ahead of the clocks, so clients refuse its signatures`,
-      "correct the clock that is wrong (see: smalti clock); if a writer's clock was ahead, then run: smalti epoch reset-time",
+      `the network's time is ${formatAge(aheadMs / 1000)} ahead of the clocks, and clients may refuse what is signed with it`,
+      "correct the clock that is wrong (see: smalti clock); if a writer's clock was ahead, then run this, with the true time: smalti epoch reset-time TIME",
     ),
   ];
 }

@@ -36,7 +36,7 @@ function missingCopies({ path, has, lacks }: FileAvailability, quorum: number): 
   const why = `${path} is published, but only ${has.length} of ${has.length + lacks.length} writers have it`;
   const next =
     has.length === 0
-      ? "on the writers, run: smalti fsck; then publish it again: smalti publish DIR TREE --checksum; if you have no copy, try to download it from a reader: smalti get TREE --from URL"
+      ? "on the writers, supply a directory with a copy of it: smalti blobs seed DIR; then run: smalti fsck --repair; if you have no copy, try to download it from a reader: smalti get TREE --from URL"
       : "the other writers are fetching it; check again later";
   return [{ why, next }];
 }

@@ -3,7 +3,7 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fromHex, readBigEndian } from "../../../core/base/index.ts";
+import { fromHex } from "../../../core/base/index.ts";
 import type { KeyRule } from "../../../core/mirror/index.ts";
 import { gpgvFault } from "../../shared/import/index.ts";
 import { dearmour, isValidSignature, readSignatureFile } from "../../shared/signatures/index.ts";
@@ -14,16 +14,6 @@ export interface SignedIndex {
   readonly signature: Buffer;
   /** What a detached signature covers. */
   readonly text: Buffer | undefined;
-}
-
-const creationTime = 2;
-
-/** The time of the earliest signature in a file, POSIX milliseconds; `undefined` if it has none that can be read. */
-export function signedAtMs({ signature }: SignedIndex): number | undefined {
-  const times = (readSignatureFile(signature)?.signatures ?? []).map(({ subpackets }) =>
-    readBigEndian(subpackets.get(creationTime)?.subarray(0, 4) ?? new Uint8Array(0)),
-  );
-  return times.length === 0 ? undefined : 1000 * Math.min(...times);
 }
 
 /** Whether a key file, with or without armour, contains the key of a signing rule. */

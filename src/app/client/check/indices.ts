@@ -10,6 +10,7 @@ import {
   markerDirectory,
   signedPatterns,
 } from "../../shared/repository-layout/index.ts";
+import { signedAtMs } from "../../shared/signatures/index.ts";
 import { certifiedRules } from "../health/index.ts";
 import { type EpochTrust, fetchWhole } from "../verify/index.ts";
 import { repomdFault, suiteFault } from "./index-contents.ts";
@@ -17,7 +18,6 @@ import {
   containsKey,
   isSignedByWriters,
   type SignedIndex,
-  signedAtMs,
   whyGpgvRefuses,
 } from "./index-signature.ts";
 import { type Certified, entryAt } from "./survey.ts";
@@ -132,12 +132,15 @@ function rewriteCure({ root, isManaged }: Index): string {
 function dateFault(index: Index): Fault | undefined {
   const { release = new Map(), signed, rule } = index;
   const timeOf = (field: string): number => Date.parse(fieldOf(release, field) ?? "");
-  const madeMs = Math.max(timeOf("Date") || 0, (signed && signedAtMs(signed)) ?? 0);
-  if (madeMs > Date.now() + futureMs)
-    return {
-      why: `it is dated ${new Date(madeMs).toISOString()}, in the future`,
-      next: clockCure(index),
-    };
+  const isAhead = (ms = 0): boolean => ms > Date.now() + futureMs;
+  const [dateMs, signedMs] = [timeOf("Date"), signed && signedAtMs(signed.signature)];
+  const future = (what: string, ms = 0): Fault => ({
+    why: `${what} is dated ${new Date(ms).toISOString()}, in the future`,
+    next: clockCure(index),
+  });
+  if (isAhead(dateMs)) return future("it", dateMs);
+  // Only some verifiers look at that time.
+  if (isAhead(signedMs)) return { ...future("its signature", signedMs), isPartial: true };
   if (!(timeOf("Valid-Until") < Date.now())) return undefined;
   return {
     why: `it expired at ${new Date(timeOf("Valid-Until")).toISOString()} (Valid-Until)`,
@@ -150,10 +153,10 @@ function dateFault(index: Index): Fault | undefined {
 
 function clockCure(index: Index): string {
   const reset =
-    "correct the clock that is wrong (see: smalti clock); if the writers' clocks were ahead, run: smalti epoch reset-time";
+    "correct the clock that is wrong (see: smalti clock); if the writers' clocks were ahead, run: smalti epoch reset-time TIME";
   if (index.rule) return `${reset}; if the key was created meanwhile, replace it`;
   return index.isManaged
-    ? `${reset}; then ${signAgain(index)}`
+    ? `${reset}; then ${index.signed ? signAgain(index) : "add a package to that suite"}`
     : `correct the clock of this machine, or of the one that signs; then ${signAgain(index)}`;
 }
 

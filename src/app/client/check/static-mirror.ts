@@ -1,6 +1,14 @@
 import { isTreeName } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
-import { conclusion, type HealthFinding, oneLine } from "../../shared/health/index.ts";
+import {
+  conclusion,
+  curesOfAddress,
+  type HealthFinding,
+  type HostObservation,
+  oneLine,
+  unreachableCure,
+} from "../../shared/health/index.ts";
+import { getAsUser } from "../audit/index.ts";
 import { probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
@@ -38,6 +46,28 @@ export async function staticHead(trust: Trust, url: string): Promise<StaticMirro
   const claimed: unknown[] = [Object(received.value.json["static"]).trees].flat();
   const trees = claimed.filter((name) => typeof name === "string").filter(isTreeName);
   return { url, head: received.value.verified, trees };
+}
+
+/** Explains a URL at which neither a host nor a static mirror responds, if more is known than that. */
+export async function explainUnknownUrl(
+  { url, failure = "no response" }: HostObservation,
+  { isVital }: { readonly isVital: boolean },
+): Promise<readonly HealthFinding[] | undefined> {
+  const code = isVital ? "downloads-fail" : "url-faulty";
+  if (!failure.startsWith("HTTP 40")) {
+    const why = `users cannot reach ${url} (${failure})`;
+    const next = `if it is a static mirror, start its web server; for a host: ${unreachableCure(failure, "")}`;
+    const specific = curesOfAddress.find(([error]) => error.test(failure))?.[1];
+    return isVital ? [conclusion(code, why, specific ?? next, url)] : undefined;
+  }
+  const head = await getAsUser(`${url}/.smalti/head`, { bytesMax: 0 }).catch(() => undefined);
+  const why = `${url} serves no valid state: /.smalti/head gets HTTP ${head?.status ?? "nothing"}`;
+  const ifStatic =
+    head?.status === 403
+      ? "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and let it serve /.smalti/, or export with --metadata-name _smalti"
+      : "point the web server at the directory of the export, and copy all of that, also .smalti/; or run smalti export --checksum again";
+  const next = `if it is a static mirror: ${ifStatic}; if it is a host: ${unreachableCure(failure, "")}`;
+  return [conclusion(code, why, next, url)];
 }
 
 /** Measures a mirror's lag, and downloads from it. `newest` may be the mirror's own state. */

@@ -76,7 +76,7 @@ export async function stateFindings(
       conclusion(
         "not-probed",
         "too few writers respond to check keys, embargoes and pending updates",
-        "start the writers, and check again",
+        "cure the findings about the writers, and check again",
       ),
     ];
   const sources = {

@@ -48,6 +48,8 @@ function identityOf(path: string, { digest }: FileLeaf, suite: string): string {
 
 /** Adds the new packages of a folder to its repository. */
 export class FolderAdmission {
+  /** Why the last pass has left out a package that its owner wants published, if it has. */
+  skipReason: string | undefined;
   readonly #listed = new ListedFileCache();
   readonly #folder: string;
   readonly #hasSuiteFolders: boolean;
@@ -66,6 +68,7 @@ export class FolderAdmission {
     pass: Pass,
     candidates: ReadonlyMap<string, FileLeaf>,
   ): Promise<ReadonlySet<string>> {
+    this.skipReason = undefined;
     const suites = await this.#suitesOf(pass.edit, [...candidates.keys()]);
     const inUse = new Set(["stable", ...suites.values()]);
     const listed = await this.#listed.read(pass.edit.files, (suite) => inUse.has(suite));
@@ -168,7 +171,9 @@ export class FolderAdmission {
     if (!/^(BAD_PACKAGE|VERSION_EXISTS|TAKEN_DOWN|KIND_CHANGED|USAGE)$/.test(codeOf(error)))
       throw error;
     skipped.add(source);
-    this.#warn(`skipped ${JSON.stringify(source)}: ${messageOf(error)} [${codeOf(error)}]`);
+    const reason = `skipped ${JSON.stringify(source)}: ${messageOf(error)} [${codeOf(error)}]`;
+    if (codeOf(error) !== "TAKEN_DOWN") this.skipReason ??= reason;
+    this.#warn(reason);
   }
 
   async #admit(pass: Pass, fresh: ReadonlyMap<string, LocalPackage>): Promise<void> {

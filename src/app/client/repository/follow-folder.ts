@@ -48,6 +48,11 @@ export class PackageFolder {
     this.#packages = new FolderAdmission(folder, hasSuiteFolders, warnOnce(warn));
   }
 
+  /** Why the last comparison has left out a package, if it has. */
+  get skipReason(): string | undefined {
+    return this.#packages.skipReason;
+  }
+
   /** `hooks` learn of the packages and the other files, but not of the indices. */
   compare(hooks: ImportHooks | undefined): Compare {
     return ChangeSet.comparing(async (changes, remote, options) => {

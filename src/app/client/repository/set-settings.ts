@@ -3,6 +3,7 @@ import {
   aptFormat,
   continuedSuite,
   furtherLists,
+  isFromFuture,
   readSuites,
   releaseText,
   rpmFormat,
@@ -16,6 +17,7 @@ import {
   markerDirectory,
   type RepositorySettings,
 } from "../../shared/repository-layout/index.ts";
+import { signedAtMs } from "../../shared/signatures/index.ts";
 import type { Compare, Remote, Warn } from "../changes/index.ts";
 import { compareGuardedEdit } from "./compare-edit.ts";
 import { exportKey, secretFingerprint, signingSubkey } from "./gnupg.ts";
@@ -79,7 +81,7 @@ export async function applySettings(
     : []) {
     const old = continuedSuite(name, stored);
     const suite = withSettings(old, fields);
-    if (isSignedAnew || releaseText(suite) !== releaseText(old))
+    if (isSignedAnew || isFromFuture(old.dateS, edit) || releaseText(suite) !== releaseText(old))
       replaced.set(name, { ...suite, version: 2 });
     if (["Origin", "Label"].some((key) => suite.fields.get(key) !== old.fields.get(key)))
       warn(
@@ -87,14 +89,22 @@ export async function applySettings(
       );
   }
   if (replaced.size > 0) edit.writeWith(aptFormat, (edits) => writeSuites(edits, edit, replaced));
+  if (isSignedAnew || (await isRepomdSignedAhead(edit))) await signRepodataAgain(edit);
+}
+
+async function signRepodataAgain(edit: RepositoryEdit): Promise<void> {
   const repomd =
-    isSignedAnew &&
-    (await edit.entry(`${markerDirectory}/rpm`)) &&
-    (await edit.read("repodata/repomd.xml"));
+    (await edit.entry(`${markerDirectory}/rpm`)) && (await edit.read("repodata/repomd.xml"));
   if (repomd)
     edit.writeWith(rpmFormat, (edits) =>
       writeRepodata(edits, edit, furtherLists(repomd.toString())),
     );
+}
+
+/** Whether a wrong clock has dated the job's signature of `repomd.xml`. */
+async function isRepomdSignedAhead(edit: RepositoryEdit): Promise<boolean> {
+  const signature = await edit.read("repodata/repomd.xml.asc");
+  return signature !== undefined && isFromFuture((signedAtMs(signature) ?? 0) / 1000, edit);
 }
 
 /** The gate for doing without a GnuPG key. Throws UNSIGNABLE if an index of the repository, or one of `more`, would lose its only signature. */

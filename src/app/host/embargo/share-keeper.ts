@@ -52,6 +52,7 @@ interface ShareKeeperDeps {
   readonly heads: Pick<Heads, "newest">;
   readonly nodeKey: LoadedKey;
   readonly keysDirectory: string;
+  readonly clock: { nowMs(): number };
   readonly log: Log;
 }
 
@@ -190,7 +191,7 @@ export class ShareKeeper implements Service {
       labelsProofs: hasRule("labelledProofs", this.#deps.role.state),
     };
     if (
-      hasEnded(embargo) &&
+      hasEnded(embargo, this.#deps.clock.nowMs()) &&
       !seal.revealed.has(shareIndex) &&
       this.#mayAppear(embargo, seal.approvedBy)
     )
@@ -264,6 +265,6 @@ export class ShareKeeper implements Service {
 }
 
 /** This host's clock must agree: a refounding sets order time to the administrators' clock, which may be wrong. */
-function hasEnded({ phase, untilMs }: Embargo): boolean {
-  return phase === "due" && untilMs <= Date.now() + limits.clockAheadMs;
+function hasEnded({ phase, untilMs }: Embargo, nowMs: number): boolean {
+  return phase === "due" && untilMs <= nowMs + limits.clockAheadMs;
 }

@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { messageOf } from "../../../core/base/index.ts";
+import { hasCode, messageOf } from "../../../core/base/index.ts";
 import { oneLine } from "../../shared/health/index.ts";
 
 const lengthMax = 1000;
@@ -11,6 +11,8 @@ const fileIn = (home: string): string => join(home, "last-failure.txt");
 
 /** It never fails: the error may be that the home cannot be written. */
 export async function recordLastFailure(home: string, error: unknown): Promise<void> {
+  // That error concerns another process, which runs.
+  if (hasCode(error, "IDENTITY_IN_USE")) return;
   if (!existsSync(join(home, "config"))) return;
   const text = oneLine(messageOf(error), lengthMax);
   await writeFile(fileIn(home), `${text}\n`, { mode: 0o600 }).catch(() => undefined);

@@ -33,7 +33,14 @@ async function inspect(home: string, isOwn: boolean): Promise<InspectedHost> {
     .replace(/^\[::\]/, "[::1]");
   const host = { home, nodeKey: key?.publicKey, ownUrl: `http://${listen}` };
   const publicUrl = config.http.external?.replace(/\/+$/, "");
-  return { ...host, isOwn, config, publicUrl, explainSilence: () => explainSilence(host) };
+  return {
+    ...host,
+    isOwn,
+    config,
+    publicUrl,
+    explainSilence: () =>
+      explainSilence({ ...host, dataDirectory: homeOf(home, config).dataDirectory }),
+  };
 }
 
 /** Returns the hosts of a home and of its subdirectories whose settings can be read. */
@@ -82,7 +89,7 @@ async function portFindings({
   ];
 }
 
-/** Reports a `smalti serve` that runs, but cannot publish its directory. */
+/** Reports a `smalti serve` that runs, but cannot publish all of its directory. */
 export async function serveFindings({
   home,
   nodeKey,
@@ -90,7 +97,7 @@ export async function serveFindings({
   const failure = await readLastFailure(home);
   if (failure === "" || nodeKey === undefined || (await lockHolder(nodeKey)) === undefined)
     return [];
-  const next = "correct that; it tries again by itself, and at the next change in the directory";
+  const next = "correct that; with --watch it then goes on by itself, otherwise restart it";
   return [
     conclusion("serve-failing", `smalti serve cannot publish its directory: ${failure}`, next),
   ];

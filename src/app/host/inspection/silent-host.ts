@@ -1,3 +1,7 @@
+import { once } from "node:events";
+import { stat } from "node:fs/promises";
+import { connect } from "node:net";
+import { join } from "node:path";
 import { shellQuote } from "../../../core/base/index.ts";
 import { descriptorUse, isProcessStopped, lockHolder } from "../../../io/files/index.ts";
 import { descriptorCure, type LocalHost } from "../../shared/health/index.ts";
@@ -6,14 +10,16 @@ import { readLastFailure } from "./last-failure.ts";
 /** A process with so few free descriptors cannot respond. */
 const freeDescriptorsMin = 4;
 
+type SilentHost = Pick<LocalHost, "home" | "nodeKey" | "ownUrl"> & {
+  readonly dataDirectory: string;
+};
+type Explanation = Awaited<ReturnType<LocalHost["explainSilence"]>>;
+
 /** Says why the host of a home does not respond on its own port. */
-export async function explainSilence({
-  home,
-  nodeKey,
-  ownUrl,
-}: Pick<LocalHost, "home" | "nodeKey" | "ownUrl">): ReturnType<LocalHost["explainSilence"]> {
+export async function explainSilence(host: SilentHost): Promise<Explanation> {
+  const { nodeKey, ownUrl } = host;
   const holder = nodeKey === undefined ? undefined : await lockHolder(nodeKey);
-  if (holder === undefined) return explainAbsence(home);
+  if (holder === undefined) return explainAbsence(host);
   const { pid } = holder;
   if (pid !== undefined && isProcessStopped(pid))
     return { why: `its process ${pid} is stopped`, next: `continue it: kill -CONT ${pid}` };
@@ -29,13 +35,54 @@ export async function explainSilence({
   };
 }
 
-async function explainAbsence(home: string): ReturnType<LocalHost["explainSilence"]> {
-  const failure = await readLastFailure(home);
+async function explainAbsence({ home, ownUrl, dataDirectory }: SilentHost): Promise<Explanation> {
   const start = `start its service, or the smalti serve command that ran it, or: smalti start --home ${shellQuote(home)}`;
+  if (await isPortTaken(ownUrl))
+    return {
+      why: `it does not run, and another program listens at ${ownUrl}`,
+      next: `stop that program (see: ss -ltnp), or change [http] listen; then ${start}`,
+    };
+  const foreign = await foreignPart(home, dataDirectory);
+  if (foreign !== undefined)
+    return {
+      why: `it does not run, and ${foreign.path} belongs to another user than its home`,
+      next: `run: chown -R ${foreign.owner} ${shellQuote(dataDirectory)}; then, as that user, ${start}`,
+    };
+  const failure = await readLastFailure(home);
   return failure === ""
     ? { why: "it does not run", next: start }
     : {
         why: `it does not run, and its last error was: ${failure}`,
         next: `correct that; then ${start}`,
       };
+}
+
+function isPortTaken(url: string): Promise<boolean> {
+  const { hostname, port } = new URL(url);
+  const socket = connect({
+    host: hostname.replace(/^\[|\]$/g, ""),
+    port: Number(port || 80),
+    signal: AbortSignal.timeout(1000),
+  });
+  return once(socket, "connect")
+    .then(
+      () => true,
+      () => false,
+    )
+    .finally(() => socket.destroy());
+}
+
+/** Finds a part of the store that a restore or a run as root has left to another user. */
+async function foreignPart(
+  home: string,
+  dataDirectory: string,
+): Promise<{ readonly path: string; readonly owner: number } | undefined> {
+  const ownerOf = async (path: string): Promise<number | undefined> =>
+    (await stat(path).catch(() => undefined))?.uid;
+  const owner = await ownerOf(join(home, "config", "keys"));
+  // Root can use everything.
+  if (!owner) return undefined;
+  for (const path of ["", "log", "state", "blobs", "lock"].map((part) => join(dataDirectory, part)))
+    if (((await ownerOf(path)) ?? owner) !== owner) return { path, owner };
+  return undefined;
 }

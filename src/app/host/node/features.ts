@@ -247,7 +247,7 @@ const embargoFeature: Feature<{ readonly shares: ShareService; readonly keeper: 
     const { keysDirectory } = host.home;
     return {
       shares: new ShareService({ ...storage, verifier, role }, use(exposureFeature)),
-      keeper: new ShareKeeper({ ...storage, nodeKey, keysDirectory, role }),
+      keeper: new ShareKeeper({ ...storage, nodeKey, keysDirectory, role, clock: host.clock }),
     };
   },
   services: ({ keeper }, epoch) => (maySendShares(epoch) ? [keeper] : []),

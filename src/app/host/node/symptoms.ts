@@ -143,7 +143,7 @@ function* timeSymptoms({ host, storage, writer }: EpochContext): Generator<Sympt
   if (jumpS > 0)
     yield {
       code: "clock-jumped",
-      evidence: `its clock has jumped ${jumpS} s ahead, and it goes on signing the time from before`,
+      evidence: `its clock has jumped ${jumpS} s ahead, so it takes no updates, and signs the time from before`,
     };
   const nowMs = Date.now() - 1000 * jumpS;
   const { leaseS } = storage.heads;

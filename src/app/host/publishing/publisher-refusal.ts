@@ -14,14 +14,22 @@ export interface RefusingWriter {
   readonly state: MirrorState;
   /** Why it accepts no submissions now. */
   readonly submitFault: Fault | undefined;
+  /** How far its clock has jumped ahead without confirmation, milliseconds. */
+  readonly clockJumpMs?: number;
 }
 
 /** Returns why a writer refuses a publisher's content for a tree now; `undefined` if it accepts it. */
 export function publisherRefusal(
-  { submitFault, state }: RefusingWriter,
+  { submitFault, state, clockJumpMs = 0 }: RefusingWriter,
   record: Parameters<typeof mayWrite>[1],
 ): Result<never> | undefined {
   if (submitFault !== undefined) return { ok: false, error: submitFault };
+  // If the new time is right, the update would be backdated, and could skip a waiting period.
+  if (clockJumpMs > 0)
+    return fail(
+      "NOT_SIGNING",
+      `the clock of this writer has jumped ${Math.round(clockJumpMs / 1000)} s ahead; its operator must correct it, or restart the host if the new time is right`,
+    );
   const tsMs = Math.max(state.tsMs, Date.now());
   if (!mayWrite(state.policy, record, tsMs)) {
     const key = record.publisher.slice(0, 16);

@@ -223,6 +223,11 @@ export class UploadService {
         "TOO_EARLY",
         `this network runs protocol version 1, which takes embargoes only from ${new Date(flagDays.embargoesMs).toISOString()} on; to use them now, ask its administrators to run: smalti epoch upgrade`,
       ];
+    if (state.tsMs > Date.now() + limits.clockAheadMs)
+      return [
+        "TOO_EARLY",
+        "the network's time is ahead, so the embargo would end early; see: smalti check",
+      ];
     const refusal = embargoRefusal(record, { ...state, tsMs }, this.#network);
     return refusal && embargoFaults[refusal];
   }

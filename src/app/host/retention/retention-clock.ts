@@ -1,5 +1,5 @@
-import { bigEndian, readBigEndian } from "../../../core/base/index.ts";
-import { stateKeys } from "../../../core/mirror/index.ts";
+import { bigEndian, concatBytes, readBigEndian } from "../../../core/base/index.ts";
+import { stateKeys, timeResets } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
 /** How far the local clock is believed beyond other evidence, milliseconds. Leases are renewed more often. */
@@ -41,13 +41,21 @@ export class RetentionClock {
       if (stored !== undefined) this.#state.write([[stateKeys.retentionClock, undefined]]);
       return Number.POSITIVE_INFINITY;
     }
-    const lastMs = stored === undefined ? this.#initialMs() : readBigEndian(stored);
+    const resets = timeResets((key) => this.#state.get(key));
+    const lastMs = stored === undefined ? this.#initialMs() : sinceResets(stored, resets);
     if (lastMs === undefined) return 0;
     const elapsedMs = performance.now();
     const pacedMs = lastMs + catchUpFactor * (elapsedMs - this.#elapsedMs);
     const timeMs = Math.floor(Math.min(pacedMs, Math.max(Date.now(), lastMs)));
     this.#elapsedMs = elapsedMs;
-    this.#state.write([[stateKeys.retentionClock, bigEndian(timeMs, 6)]]);
+    const count = resets.length === 0 ? [] : [bigEndian(resets.length, 6)];
+    this.#state.write([[stateKeys.retentionClock, concatBytes([bigEndian(timeMs, 6), ...count])]]);
     return timeMs;
   }
+}
+
+/** Reads the stored time. A reset of order time since then has made heights older, so this clock goes back with it. */
+function sinceResets(stored: Uint8Array, resets: ReturnType<typeof timeResets>): number {
+  const later = resets.slice(readBigEndian(stored.subarray(6)));
+  return Math.min(readBigEndian(stored.subarray(0, 6)), ...later.map(({ tsMs }) => tsMs));
 }

@@ -46,7 +46,7 @@ const addSpace =
 const addInodes =
   "on that host, delete files on that file system (see: df -i), or move data/ to one with more inodes";
 const republish =
-  "if no other host has the files, publish them again: smalti publish DIR TREE --checksum";
+  "if no other host has the files, first supply a directory with copies of them: smalti blobs seed DIR";
 /** What to do about files that a host cannot read. */
 export const lostContentCure: string = `on that host, run: smalti fsck --repair; ${republish}`;
 /** What to do about a process without file descriptors. */
@@ -138,9 +138,10 @@ const symptomKinds = {
     cure: "if the writers are healthy, correct the clock of that host, or list a current host in its [sync] from",
   },
   "time-ahead": {
-    cure: "synchronise the clock of that host; if it is right, run: smalti epoch reset-time",
+    cure: "synchronise the clock of that host; if it is right, run this, with the true time: smalti epoch reset-time TIME",
   },
   "clock-jumped": {
+    stopsVotes: true,
     cure: "correct the clock of that host; if its new time is the right one, restart the host",
   },
   "witness-failing": {
@@ -264,7 +265,7 @@ const orderedCommand =
 /** Keeps the steps of a cure up to the first one that needs a quorum. */
 function withoutQuorum(finding: HealthFinding): HealthFinding {
   const steps = finding.next.split("; ");
-  const first = steps.findIndex((step) => orderedCommand.test(step));
+  const first = steps.findIndex((step) => orderedCommand.test(step) && !step.includes(" --from "));
   if (first < 0) return finding;
   const possible = steps.slice(0, first).filter((step) => !/^(if|once) /.test(step));
   return { ...finding, next: [...possible, "restore the quorum, and check again"].join("; ") };

@@ -22,7 +22,7 @@ export const curesOfAddress: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /\bHTTP 30\d\b/,
-    `${proxy} redirects, which hosts and publishers do not follow: remove the redirect, or announce the new address: smalti member describe NAME --http URL`,
+    `${proxy} redirects, which hosts and publishers do not follow: remove the redirect for that URL, which may be a loop; if the address has changed: smalti member describe NAME --http URL`,
   ],
   [
     /\bHTTP 400\b/,

@@ -97,21 +97,21 @@ async function writeSuite(
   );
   if (
     hashed.length > 0 ||
-    isFromFuture(suite, draft) ||
+    isFromFuture(suite.dateS, draft) ||
     !(await draft.entry(`dists/${name}/Release`))
   )
     await writeRelease(name, { ...suite, files, version: hasNewKind ? 2 : suite.version }, draft);
   return hashed;
 }
 
-/** Whether a wrong clock has dated a suite. apt has refused that `Release`. */
-const isFromFuture = ({ dateS }: Suite, { timeS }: RepositoryDraft): boolean =>
+/** Whether a wrong clock has dated an index, so that clients have refused it. */
+export const isFromFuture = (dateS: number, { timeS }: Pick<RepositoryDraft, "timeS">): boolean =>
   1000 * (dateS - timeS) > limits.clockAheadMs;
 
 /** Writes a `Release`, and deletes the signatures of the last one. */
 async function writeRelease(name: string, suite: Suite, draft: RepositoryDraft): Promise<void> {
   // apt ignores a Release with an earlier date than the one that it has.
-  const dateS = Math.max(draft.timeS, isFromFuture(suite, draft) ? 0 : suite.dateS);
+  const dateS = Math.max(draft.timeS, isFromFuture(suite.dateS, draft) ? 0 : suite.dateS);
   const text = releaseText({ ...suite, dateS });
   await draft.write(`dists/${name}/Release`, Buffer.from(text));
   for (const path of signatureNames.map((one) => `dists/${name}/${one}`))

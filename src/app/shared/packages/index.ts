@@ -4,7 +4,7 @@
  * `upstream.ts` and `witness-repository.ts` serve imports.
  */
 
-export { aptFormat, aptPlaceOf, writeSuites } from "./apt-index.ts";
+export { aptFormat, aptPlaceOf, isFromFuture, writeSuites } from "./apt-index.ts";
 export {
   continuedSuite,
   isOwnRelease,

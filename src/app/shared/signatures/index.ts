@@ -6,7 +6,7 @@
 
 export { ContentHashes } from "./content-hashes.ts";
 export { whyUnsignable } from "./dry-run.ts";
-export { extendsSignatures, readSignatureFile } from "./kept-signatures.ts";
+export { extendsSignatures, readSignatureFile, signedAtMs } from "./kept-signatures.ts";
 export { certificateMessage, fingerprintOf, openpgpKey } from "./openpgp.ts";
 export { dearmour, FieldReader, readPackets, readSignaturePacket } from "./openpgp-packets.ts";
 export { isValidSignature } from "./release-signatures.ts";

@@ -1,4 +1,4 @@
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, readBigEndian } from "../../../core/base/index.ts";
 import {
   dearmour,
   readPackets,
@@ -8,9 +8,10 @@ import {
 
 /** Largest signature block that is parsed, bytes. */
 const blockBytesMax = 16_384;
-/** A packet tag and a subpacket type. */
+/** A packet tag, and two subpacket types. */
 const signatureTag = 2;
 const issuerFingerprint = 33;
+const creationTime = 2;
 
 /** The content of an `InRelease` or `Release.gpg` file. */
 export interface SignatureFile {
@@ -62,4 +63,12 @@ export function extendsSignatures(published: Uint8Array, own: Uint8Array): boole
     packet?.subpackets.get(issuerFingerprint)?.join();
   const others = kept.filter((packet) => issuer(packet) !== issuer(all.at(-1)));
   return others.length > 0 && joined(all.slice(0, -1)).equals(joined(others));
+}
+
+/** The time of the earliest signature in a file, POSIX milliseconds; `undefined` if it has none that can be read. */
+export function signedAtMs(bytes: Uint8Array): number | undefined {
+  const times = (readSignatureFile(bytes)?.signatures ?? []).map(({ subpackets }) =>
+    readBigEndian(subpackets.get(creationTime)?.subarray(0, 4) ?? new Uint8Array(0)),
+  );
+  return times.length === 0 ? undefined : 1000 * Math.min(...times);
 }

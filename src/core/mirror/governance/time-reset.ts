@@ -8,10 +8,10 @@ const mapValues = <K, V>(map: ReadonlyMap<K, V>, change: (value: V) => V): Reado
 
 /**
  * Logs that order time has gone back from `earlierMs`, and moves back what began or was to end by that time. Dates that
- * users chose stay: the ends of grants, embargoes and proposals.
+ * users chose stay: the ends of grants, embargoes and proposals. An embargo that is still encrypted waits for its end.
  */
 export function recordTimeReset(ledger: Ledger, pending: PendingUpdates, earlierMs: number): void {
-  const { tsMs, commit, stages, signings } = ledger.state;
+  const { tsMs, commit, stages, signings, embargoes } = ledger.state;
   const start = (ms: number): number => Math.min(ms, tsMs);
   // It keeps the time that it had left.
   const deadline = (ms: number): number => tsMs + Math.max(0, ms - earlierMs);
@@ -33,6 +33,11 @@ export function recordTimeReset(ledger: Ledger, pending: PendingUpdates, earlier
       floorMs: start(stage.floorMs),
       ...(stage.expiresMs !== undefined && { expiresMs: deadline(stage.expiresMs) }),
     })),
+    embargoes: mapValues(embargoes, (embargo) =>
+      embargo.phase === "due" && embargo.untilMs > tsMs
+        ? { ...embargo, phase: "sealed" as const }
+        : embargo,
+    ),
     signings: mapValues(signings, (signing) => ({ ...signing, sinceMs: start(signing.sinceMs) })),
   };
   ledger.raiseHeight({ by: commit.digest, tree: "", changes: undefined, changesBytes: 0 });

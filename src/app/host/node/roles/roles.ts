@@ -94,7 +94,7 @@ export async function openWriter(
   const writer: Writer = new Writer(storage, {
     self,
     verifier,
-    nowMs: () => host.clock.nowMs(),
+    clock: host.clock,
     machine: writerMachine({ host, storage }, { self, recovery, keys }),
     recovered: unorderedUpdates(network, recovery.records),
     witness: new Witness({ config, store, dataDirectory, log, trees }),

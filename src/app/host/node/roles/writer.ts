@@ -31,6 +31,7 @@ import type { SplitGroup, SplitPlan } from "../../../../core/split/index.ts";
 import type { Links } from "../../../../io/transport/index.ts";
 import type { AppendedRecord, WitnessReport } from "../../../shared/api/index.ts";
 import type { Service, Wait } from "../../../shared/async/index.ts";
+import type { SteadyClock } from "../../committee/index.ts";
 import { type DelegatedEffect, HostLoop, type WriterRole } from "../../loop/index.ts";
 import { HeldUpdates, type UploadWriter, type Witness } from "../../publishing/index.ts";
 import type { LoggedUpdate } from "../../retention/index.ts";
@@ -72,6 +73,7 @@ interface WriterEvents {
 export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
   readonly #storage: EpochStorage;
   readonly #machine: WriterHost;
+  readonly #clock: SteadyClock;
   readonly #loop: HostLoop;
   readonly #verifier: Verifier;
   readonly #self: Author;
@@ -108,8 +110,7 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
       readonly self: Author;
       readonly verifier: Verifier;
       readonly witness: Witness;
-      /** The time that it signs, POSIX milliseconds. */
-      readonly nowMs: () => number;
+      readonly clock: SteadyClock;
       readonly recovered: readonly LoggedUpdate[];
       /** Opens the links to the other writers. They push what they receive into this writer. */
       readonly connect: (writer: Writer) => Promise<Links>;
@@ -117,6 +118,7 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
   ) {
     const { machine, verifier, self, witness } = options;
     this.#storage = storage;
+    this.#clock = options.clock;
     this.#machine = machine;
     this.#self = self;
     this.#verifier = verifier;
@@ -140,7 +142,7 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
     this.#loop = new HostLoop({
       host: machine,
       store: storage.store,
-      clock: { ...systemClock, nowMs: options.nowMs },
+      clock: { ...systemClock, nowMs: () => options.clock.nowMs() },
       perform: (effect) => this.#perform(effect),
       stepped: (input) => {
         if (input.type === "message") this.#drain(input.peer);
@@ -169,6 +171,10 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
 
   get state(): MirrorState {
     return this.#machine.state;
+  }
+
+  get clockJumpMs(): number {
+    return this.#clock.ignoredMs;
   }
 
   get vitals(): WriterHost["vitals"] {
