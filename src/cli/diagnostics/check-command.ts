@@ -16,6 +16,7 @@ import {
 import {
   findLocalHosts,
   homeFindings,
+  importFindings,
   keyFindings,
   serveFindings,
 } from "../../app/host/inspection/index.ts";
@@ -98,7 +99,11 @@ async function checkAll(
     sample: options.sample,
   });
   if (subject !== undefined) return report;
-  const own = await Promise.all([homeFindings(home), ...locals.map(serveFindings)]);
+  const own = await Promise.all([
+    homeFindings(home),
+    importFindings(home),
+    ...locals.map(serveFindings),
+  ]);
   const findings = bySeverity([...report.findings, ...own.flat()]);
   return { ...report, findings: await withPrivateFindings(findings, options, trust) };
 }
@@ -132,10 +137,7 @@ async function check(link: string | undefined, flags: CheckFlags): Promise<void>
   if (ok) return;
   const { writers, faults } = trust.network;
   if (silent.length === writers.length)
-    throw new CodedError(
-      "NO_SERVER",
-      "no writer responds; if the committee may have changed, name any running host with --from",
-    );
+    throw new CodedError("NO_SERVER", "no writer responds at its URL");
   if (writers.length - silent.length <= faults.f)
     throw new CodedError("NO_QUORUM", "too few writers respond");
   throw new CodedError(
@@ -159,7 +161,7 @@ function printReport(
   printLine(headlines[verdict]);
   for (const lag of mirrors) printLine(lagText(lag));
   for (const finding of findings) printLine(findingText(finding));
-  const unchecked = isMirror ? "the hosts" : "backups on other machines, unlisted readers";
+  const unchecked = isMirror ? "the hosts" : "jobs and backups on other machines, unlisted readers";
   printLine(pc.dim(`not checked: ${unchecked}, and most files (see: smalti audit URL)`));
   if (isAlone)
     printLine(

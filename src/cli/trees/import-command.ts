@@ -9,6 +9,7 @@ import { fetchAndPublish } from "../../app/client/import-run/index.ts";
 import { defaultMaxDelete, excludedBy, forRsync } from "../../app/client/local/index.ts";
 import { mergeUpdate } from "../../app/client/update/index.ts";
 import { checkTree } from "../../app/client/view/index.ts";
+import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { currentBandwidth } from "../../app/shared/http/index.ts";
 import type { FetchedPackage } from "../../app/shared/import/index.ts";
@@ -26,7 +27,7 @@ import {
 import { bytesText, CodedError, hasCode, limits, messageOf } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
-import { loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
+import { homeDirectory, loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
@@ -152,7 +153,14 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
       "the writers cannot check a source that needs a password; omit --observers",
     );
   const once = (): Promise<void> =>
-    withImportCache(flags, (cache) => importOnce(spec, tree, { ...flags, cache }));
+    withImportCache(flags, (cache) => importOnce(spec, tree, { ...flags, cache })).then(
+      () => (flags.dryRun ? undefined : clearLastFailure(homeDirectory(flags), tree)),
+      async (error: unknown) => {
+        const isTrial = flags.dryRun === true || hasCode(error, "USAGE");
+        if (!isTrial) await recordLastFailure(homeDirectory(flags), error, tree);
+        throw error;
+      },
+    );
   const run = path === undefined ? once : await withImportMetrics({ path, tree }, once);
   if (every === undefined) return run();
   if (every < 1 || !Number.isFinite(every))

@@ -94,9 +94,13 @@ describe("a sole writer whose clock is a year ahead", () => {
       (await net.run("epoch", "reset-time", new Date().toISOString())).stderr,
       /CLOCK_WRONG/,
     );
+    const embargo = ["--embargo", new Date(Date.now() + dayMs).toISOString()];
+    assert.match(
+      (await net.run("publish", at("key.asc"), "secret/key", ...embargo)).stderr,
+      /could end early/,
+    );
     await put(clock, "0");
     assert.equal(await aptAccepts(), false);
-    const embargo = ["--embargo", new Date(Date.now() + dayMs).toISOString()];
     assert.match(
       (await net.run("publish", at("key.asc"), "secret/key", ...embargo)).stderr,
       /would end early/,

@@ -160,6 +160,27 @@ describe("check follows the paths of users", () => {
     assert.match((await check()).text, /upload-refused.*client_max_body_size/);
   });
 
+  test("it warns of a limit on the rate of requests", async (t) => {
+    let count = 0;
+    play(
+      t,
+      ({ url }, response) =>
+        url === "/.smalti/checkpoint" && ++count > 10 && Boolean(response.writeHead(429).end()),
+    );
+    assert.match((await check()).text, /url-faulty.*HTTP 429 → raise the rate/);
+  });
+
+  test("it reports an import until that succeeds again", async () => {
+    const importing = (source: string) =>
+      smalti(["import", "dir", at(source), "copy", "--key", net.testnet.publisherKey], {
+        home: at("w0"),
+      });
+    await importing("absent");
+    assert.match((await check()).text, /import-failing: the last import into copy/);
+    await importing("files");
+    assert.equal((await check()).text, "");
+  });
+
   test("audit fails if only signed requests succeed", async (t) => {
     play(
       t,

@@ -7,6 +7,9 @@ type Cures = readonly (readonly [RegExp, string])[];
 
 const proxyLog = "see the error log of the proxy";
 
+/** The cure for a proxy that refuses some of a burst of requests. */
+export const rateLimitCure: string = `raise the rate and connection limits of the proxy (nginx: limit_req, limit_conn); ${proxyLog}`;
+
 const proxyCuresByStatus: Cures = [
   [
     /^HTTP 40[13]/,
@@ -17,7 +20,7 @@ const proxyCuresByStatus: Cures = [
     "the proxy does not pass that path on unchanged: remove its other rules for that path (nginx: other location blocks, rewrite, a slash after proxy_pass); if it has a cache, purge that",
   ],
   [/^HTTP 421/, "make the proxy follow X-Accel-Redirect, or stop it from sending X-Sendfile-Type"],
-  [/^HTTP (429|503)/, `raise the rate and connection limits of the proxy; ${proxyLog}`],
+  [/^HTTP (429|503)/, rateLimitCure],
   [/^HTTP 50[24]/, `${proxyLog}; raise its timeouts and its buffer for headers`],
 ];
 

@@ -167,7 +167,7 @@ async function explainSilent(
       return [
         {
           ...finding,
-          why: "no writer can be reached at its URL, so nothing can be published or downloaded there",
+          why: "no writer responds at its URL, so nothing can be published",
           next: "cure the findings below",
         },
       ];

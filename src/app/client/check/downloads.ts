@@ -30,6 +30,7 @@ export interface Source {
 
 /** A large file is read for this long, and must arrive at this rate. */
 const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
+const burstRequests = 20;
 const packumentBytesMax = 4 * 1024 * 1024;
 /** A host may be switching to a new height, or repairing a file. */
 const retryMs = 1500;
@@ -40,6 +41,19 @@ export async function download(source: Source, target: Target): Promise<Failure 
   if (failure === undefined || failure.kind === "slow") return failure;
   await sleep(retryMs);
   return attempt(source, target).catch(transferFailure);
+}
+
+/** Makes as many requests in a row as the installation of a few packages does. Only a proxy's refusal counts. */
+export async function downloadBurst({ url }: Source): Promise<Failure | undefined> {
+  for (let i = 0; i < burstRequests; i++) {
+    const response = await getAsUser(`${url}/.smalti/checkpoint`, {
+      bytesMax: limits.noteBytesMax,
+    }).catch(() => undefined);
+    if (response === undefined) break;
+    const failure = statusFailure(response);
+    if ([429, 503].includes(response.status) && failure.hostCode === undefined) return failure;
+  }
+  return undefined;
 }
 
 /** Requests the newest state as a verifying client does. The host has reported `height` before. */

@@ -3,6 +3,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import { call, uploadEndpoint } from "../../shared/api/index.ts";
 import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
 import { frameOf, linkedAbort, ServerError } from "../../shared/http/index.ts";
+import { rateLimitCure } from "./blame.ts";
 
 /** How long a writer may take to refuse an upload, and a proxy to refuse its size; milliseconds. */
 const timeoutsMs = { whole: 6000, announced: 1000 };
@@ -41,6 +42,10 @@ async function findUploadFault(name: string, url: string): Promise<readonly Heal
     const why = `${name} does not respond to an upload, which delays publishers that try it first`;
     const next = `correct a proxy in front of that host, or: smalti member replace ${name} REQUEST`;
     return [conclusion("upload-stalled", why, next, name)];
+  }
+  if (isOfProxy(whole) && [429, 503].includes(whole.status)) {
+    const why = `the proxy of ${name} at ${url} limits the rate of requests (HTTP ${whole.status})`;
+    return [conclusion("url-faulty", why, rateLimitCure, name)];
   }
   const [why, next] = isOfProxy(whole)
     ? [

@@ -2,8 +2,8 @@ import { limits } from "../../../core/base/index.ts";
 import { call, hostHealthEndpoint } from "../../shared/api/index.ts";
 import type { HealthFinding, LocalHost, SelfReport } from "../../shared/health/index.ts";
 import { conclusion, observation, oneLine } from "../../shared/health/index.ts";
-import { hostCure, proxyCure } from "./blame.ts";
-import { download, downloadHead, type Failure, type Source } from "./downloads.ts";
+import { hostCure, proxyCure, rateLimitCure } from "./blame.ts";
+import { download, downloadBurst, downloadHead, type Failure, type Source } from "./downloads.ts";
 import type { Target } from "./survey.ts";
 
 /** A host that responds at a URL which users request. */
@@ -59,7 +59,10 @@ export async function tryUserPaths(
       : undefined;
     return explain(host, { target, failure, direct, isDirect: ownUrl === host.url });
   }
-  return undefined;
+  const limit =
+    ownUrlOf(host) === host.url ? undefined : await downloadBurst({ url: host.url, height });
+  const why = `the proxy at ${host.url} refuses requests that follow one another quickly: ${limit?.detail}`;
+  return limit && { host, isSlow: true, why, next: rateLimitCure };
 }
 
 interface Comparison {

@@ -3,7 +3,14 @@ import { createReadStream } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
-import { CodedError, codeOf, type Digest, defined, hasCode } from "../../../core/base/index.ts";
+import {
+  CodedError,
+  codeOf,
+  type Digest,
+  defined,
+  hasCode,
+  limits,
+} from "../../../core/base/index.ts";
 import type { Signer } from "../../../core/crypto/index.ts";
 import {
   type Change,
@@ -33,7 +40,7 @@ import {
   scanDirectory,
   toLocalTreeError,
 } from "../local/index.ts";
-import { MirrorClient, newestHeadIfAny, requestQuorum } from "../verify/index.ts";
+import { MirrorClient, newestHeadIfAny, readAgreedOffset, requestQuorum } from "../verify/index.ts";
 import { refuseBeyondBudget } from "./commit-budget.ts";
 import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
@@ -182,6 +189,7 @@ export interface PublishedEmbargo extends Published {
 export async function publishEmbargoed(options: EmbargoOptions): Promise<PublishedEmbargo> {
   const { trust, plan, untilMs, signer } = options;
   await refuseSecretFiles(plan.changes, options.local, options);
+  await refuseFastClocks(trust);
   // A plan need not name a height, but the writers refuse an embargo that predates another.
   const baseHeight = plan.baseHeight || (await newestHeight(trust, options.writers));
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
@@ -311,4 +319,14 @@ export async function withdrawEmbargo(
     "NOT_PENDING",
     `too late to withdraw: the release was published or refused already, or somebody else withdrew it; see: smalti log ${releasedTreeName(options.sealedTree)}`,
   );
+}
+
+/** An embargo ends by the writers' clocks. Throws CLOCK_WRONG if it would end early by this machine's. */
+async function refuseFastClocks(trust: Trust): Promise<void> {
+  const aheadMs = (await readAgreedOffset(trust))?.fromMs ?? 0;
+  if (aheadMs > limits.clockAheadMs)
+    throw new CodedError(
+      "CLOCK_WRONG",
+      `the writers' clocks are ${Math.round(aheadMs / 1000)} s ahead of this machine's, so the embargo could end early; nothing was sent. Find the wrong clock with: smalti clock`,
+    );
 }

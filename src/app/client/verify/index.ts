@@ -50,7 +50,12 @@ export {
   walkRemoteChanges,
 } from "./read/walk-remote-changes.ts";
 export { getMetadata } from "./static/plain-http.ts";
-export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
+export {
+  type ClockReading,
+  type HostClock,
+  readAgreedOffset,
+  readClocks,
+} from "./trust/clock-reading.ts";
 export { isQuorumInEpoch, requireCurrentCommittee } from "./trust/current-committee.ts";
 export { asEpochTrust, EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";

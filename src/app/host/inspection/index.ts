@@ -4,5 +4,5 @@
  */
 
 export { keyFindings } from "./key-findings.ts";
-export { clearLastFailure, recordLastFailure } from "./last-failure.ts";
+export { clearLastFailure, importFindings, recordLastFailure } from "./last-failure.ts";
 export { findLocalHosts, homeFindings, type InspectedHost, serveFindings } from "./local-hosts.ts";

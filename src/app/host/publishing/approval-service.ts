@@ -19,6 +19,7 @@ import type { UnapprovedRow } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
 import type { ChangeLists, TakedownFilter } from "../content/index.ts";
 import type { Role } from "../loop/index.ts";
+import { publishingRefusal } from "./publisher-refusal.ts";
 import { takedownRefusal } from "./receive-changes.ts";
 
 /** An approval is not submitted again within this time, milliseconds. Each publisher has a quota of `approvalsMax`. */
@@ -98,10 +99,8 @@ export class ApprovalService {
         `the key ${approver.slice(0, 16)}… does not publish together with the publisher of this update, or has lost some of their rights`,
       );
     if (waiting.approvedBy.has(approver)) return ok({ update });
-    const refusal = await this.#takedownRefusal(waiting.wire);
+    const refusal = (await this.#takedownRefusal(waiting.wire)) ?? publishingRefusal(role);
     if (refusal !== undefined) return refusal;
-    const { submitFault } = role;
-    if (submitFault !== undefined) return { ok: false, error: submitFault };
     const status = this.#recent.begin(update, approver);
     if (status === "full")
       return fail("BUSY", "too many approvals are pending; retry in a few seconds");

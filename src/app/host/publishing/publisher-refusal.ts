@@ -18,18 +18,28 @@ export interface RefusingWriter {
   readonly clockJumpMs?: number;
 }
 
+/** Returns why a writer now takes nothing that could publish an update: neither content nor an approval. */
+export function publishingRefusal({
+  submitFault,
+  clockJumpMs = 0,
+}: RefusingWriter): Result<never> | undefined {
+  if (submitFault !== undefined) return { ok: false, error: submitFault };
+  if (clockJumpMs === 0) return undefined;
+  // If the new time is right, the update would be backdated, and could skip a waiting period.
+  return fail(
+    "NOT_SIGNING",
+    `the clock of this writer has jumped ${Math.round(clockJumpMs / 1000)} s ahead; its operator must correct it, or restart the host if the new time is right`,
+  );
+}
+
 /** Returns why a writer refuses a publisher's content for a tree now; `undefined` if it accepts it. */
 export function publisherRefusal(
-  { submitFault, state, clockJumpMs = 0 }: RefusingWriter,
+  writer: RefusingWriter,
   record: Parameters<typeof mayWrite>[1],
 ): Result<never> | undefined {
-  if (submitFault !== undefined) return { ok: false, error: submitFault };
-  // If the new time is right, the update would be backdated, and could skip a waiting period.
-  if (clockJumpMs > 0)
-    return fail(
-      "NOT_SIGNING",
-      `the clock of this writer has jumped ${Math.round(clockJumpMs / 1000)} s ahead; its operator must correct it, or restart the host if the new time is right`,
-    );
+  const refusal = publishingRefusal(writer);
+  if (refusal !== undefined) return refusal;
+  const { state } = writer;
   const tsMs = Math.max(state.tsMs, Date.now());
   if (!mayWrite(state.policy, record, tsMs)) {
     const key = record.publisher.slice(0, 16);

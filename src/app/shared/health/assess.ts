@@ -187,7 +187,7 @@ function* quorumFindings(
     yield conclusion(
       "publishing-halted",
       `downloads still work, but nothing new can be published: ${count}`,
-      recover,
+      writers.length === n && n === 1 ? next : recover,
     );
   else if (able === quorum && able < n)
     yield conclusion("no-spare-writer", `one more failure stops publishing: ${count}`, next);

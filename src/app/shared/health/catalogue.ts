@@ -176,6 +176,7 @@ const conclusionKinds = {
   "upload-refused": ["warning", "verified"],
   "host-slow": ["warning", "verified"],
   "serve-failing": ["warning", "verified"],
+  "import-failing": ["warning", "verified"],
   "grant-expired": ["warning", "verified"],
   "key-unusable": ["warning", "verified"],
   "no-spare-writer": ["warning", "reported"],
