@@ -1,18 +1,21 @@
 // Tier: long
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { Command, type Option } from "commander";
 import { allCommands } from "../../src/cli/command-table.ts";
+import { notShown, shownElsewhere } from "../support/options/exceptions.ts";
 import { OptionFixture, type Outcome, type Situation } from "../support/options/fixture.ts";
 import {
   administratorModes,
   failingModes,
+  lastModes,
   type Mode,
   readingModes,
   writingModes,
 } from "../support/options/modes.ts";
-import { type Sample, samples, shownElsewhere } from "../support/options/samples.ts";
+import { type Sample, samples } from "../support/options/samples.ts";
 
 /** They say where to find something if it is needed, and scripts pass them to every command. So one mode suffices. */
 const contextOptions = [
@@ -106,6 +109,7 @@ class Comparison {
 }
 
 function isShownElsewhere(flag: string, places: readonly string[]): boolean {
+  if (places.some((place) => notShown[place]?.includes(flag))) return true;
   const file = places.map((place) => shownElsewhere[`${place} ${flag}`]).find(Boolean);
   if (file === undefined) return false;
   assert.ok(readFileSync(`test/${file}`, "utf8").includes(flag), `${file} does not use ${flag}`);
@@ -150,6 +154,7 @@ const phases = [
   ["reading", [...readingModes, ...failingModes], 2],
   ["writing", writingModes, 2],
   ["administration", administratorModes, 1],
+  ["new writers", lastModes, 1],
 ] as const;
 
 test("every command has a mode", () => {

@@ -108,12 +108,17 @@ async function checkAll(
   return { ...report, findings: await withPrivateFindings(findings, options, trust) };
 }
 
-async function check(link: string | undefined, flags: CheckFlags): Promise<void> {
+async function check(link: string | undefined, flags: CheckFlags, command: Command): Promise<void> {
   const linked = link === undefined ? undefined : await trustLink(parseLink(link), flags);
   const options = { ...flags, ...(linked && { linked }) };
   const session = await openClient(options, (known) => advanceTrust(known, options));
   const { trust } = session;
   const ofMirror = linked && (await checkMirror(linked.mirror, session));
+  if (ofMirror && command.getOptionValueSource("sample") === "cli")
+    throw new CodedError(
+      "USAGE",
+      "--sample concerns the writers; for a static mirror, run: smalti audit URL --sample COUNT",
+    );
   const report = ofMirror ?? (await checkAll(options, session));
   const { height, silent, mirrors, findings } = report;
   const verdict = healthVerdict(findings);

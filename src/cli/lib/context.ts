@@ -178,6 +178,13 @@ export async function loadTrust(options: CommonOptions): Promise<EpochTrust> {
   return (await loadClientState(options)).trust;
 }
 
+/** Like {@link loadTrust}, for a command that works offline. It learns later epochs from the servers of `--from`, if it can. */
+export async function loadOfflineTrust(options: CommonOptions): Promise<EpochTrust> {
+  const trust = await loadTrust(options);
+  if (options.from !== undefined) await advanceTrust(trust, options);
+  return trust;
+}
+
 /** Like {@link loadTrust}, but also returns the store of the newest state seen, which every verified receipt advances. */
 export async function loadClientState(
   options: CommonOptions,

@@ -32,6 +32,20 @@ const deletes = ["--delete", "--delete-excluded"];
 /** By command. `test/cli/every-option.test.ts` finds the options that lack a rule. */
 const rules: Readonly<Record<string, readonly Rule[]>> = {
   get: [needs(deletes, "--max-delete")],
+  publish: [needs(deletes, "--max-delete")],
+  import: [needs(["--observers"], "--timeout")],
+  audit: [notWith("--full", "--sample")],
+  simulate: [
+    needs(["--timeline"], "--from", "--to"),
+    notWith("--scenario", "--seed", "--stress", "--from", "--to"),
+  ],
+  "config show": [
+    {
+      options: ["--output"],
+      isIdle: (_, { output }) => output !== "json",
+      why: "takes only json here",
+    },
+  ],
   cat: [noJson("here: the command prints the file")],
   cp: [needs(["--delete"], "--max-delete")],
   verify: [

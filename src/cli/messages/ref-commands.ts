@@ -26,6 +26,7 @@ import { readSignedText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
+  loadOfflineTrust,
   loadRoleKey,
   loadTrust,
   openClient,
@@ -243,7 +244,7 @@ async function watch(name: string, options: CommonOptions): Promise<void> {
 }
 
 async function verify(file: string, options: CommonOptions): Promise<void> {
-  const proven = checkRegisterReceipt(await loadTrust(options), await readSignedText(file));
+  const proven = checkRegisterReceipt(await loadOfflineTrust(options), await readSignedText(file));
   if (!proven.ok) throw new CodedError(proven.error.code, `${file}: ${proven.error.detail}`);
   const { record, epoch, servers } = proven.value;
   if (options.output === "json")

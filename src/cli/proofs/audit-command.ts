@@ -36,7 +36,7 @@ export function auditCommand(program: Command): void {
   )
     .option("--sample <n>", "number of files to verify", natural, 100)
     .option("--full", "verify all files")
-    .option("--sign", "sign the report with the publisher's key (--key)")
+    .option("--sign", "print the report as JSON, signed with the publisher's key (--key)")
     .option("--key <file>", "key file to sign with")
     .option("--evidence <file>", "file for the proof, if the mirror signed a wrong response")
     .action(audit);
@@ -64,8 +64,8 @@ async function audit(argument: string, options: AuditFlags): Promise<void> {
       isProven: evidence !== undefined,
     })),
   };
-  if (options.output === "json")
-    printJson(options.sign === true ? await signReport(json, options) : json);
+  if (options.sign === true) printJson(await signReport(json, options));
+  else if (options.output === "json") printJson(json);
   else printReport(report);
   const bad = report.samples.filter(({ outcome }) => outcome !== "right");
   if (proof !== undefined)

@@ -16,6 +16,7 @@ import { readSignedText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
+  loadOfflineTrust,
   loadTrust,
   openClient,
   withOutput,
@@ -148,7 +149,7 @@ function checkCommand(proof: Command): void {
         ),
     ),
   ).action(async (file: string, content: string | undefined, options: CommonOptions) => {
-    const trust = await loadTrust(options);
+    const trust = await loadOfflineTrust(options);
     const text = await readProof(file);
     if (isConsistency(text)) {
       const checked = checkConsistency(trust, text);

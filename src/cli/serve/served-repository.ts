@@ -1,5 +1,4 @@
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { certifiedPolicy } from "../../app/client/publish/index.ts";
 import { type PackageFolder, RepositoryFiles } from "../../app/client/repository/index.ts";
 import { folderUpdate } from "../../app/client/update/index.ts";
@@ -17,9 +16,6 @@ import { formatPublicKey } from "../threshold-keys/key-show.ts";
 import { fetchKeyByName } from "../threshold-keys/threshold-keys.ts";
 import type { PublishFlags } from "../trees/publish-commands.ts";
 import { runUpdate } from "../trees/run-update.ts";
-
-/** A new key signs itself within moments. */
-const selfSignature = { attempts: 100, pauseMs: 200 };
 
 /** The repository of `smalti serve --packages`: its key, its updates, and the commands for its users. */
 export class ServedRepository {
@@ -92,14 +88,6 @@ async function fetchPublicKey(
   trust: EpochTrust,
 ): Promise<string> {
   const { publicKey: key } = await fetchKeyByName(name, options, trust);
-  for (let attempt = 1; ; attempt++, await sleep(selfSignature.pauseMs))
-    try {
-      return await formatPublicKey(
-        { name, key, publicKey: fromHex(key) },
-        { ...options, as: "openpgp" },
-        trust,
-      );
-    } catch (error) {
-      if (attempt === selfSignature.attempts) throw error;
-    }
+  const shown = { ...options, as: "openpgp" } as const;
+  return formatPublicKey({ name, key, publicKey: fromHex(key) }, shown, trust);
 }

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
 import { call, thresholdKeysEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
@@ -7,7 +8,14 @@ import {
   openpgpKey,
   publicKeyFormatters,
 } from "../../app/shared/signatures/index.ts";
-import { CodedError, fromBase64, fromHex, type PublicKey, toHex } from "../../core/base/index.ts";
+import {
+  CodedError,
+  fromBase64,
+  fromHex,
+  messageOf,
+  type PublicKey,
+  toHex,
+} from "../../core/base/index.ts";
 import { logRule, type SignatureForm } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
@@ -100,8 +108,27 @@ async function fetchKeyId(
   );
 }
 
-/** Fetches the key's OpenPGP self-signature. The key itself verifies it, so any server can supply it. */
+/** A new key signs itself within moments. */
+const selfSignature = {
+  attempts: 100,
+  pauseMs: 200,
+  missing: "the writers have not created the key's self-signature yet",
+};
+
 async function fetchSelfSignature(
+  ...request: Parameters<typeof requestSelfSignature>
+): ReturnType<typeof requestSelfSignature> {
+  for (let attempt = 1; ; attempt++, await sleep(selfSignature.pauseMs))
+    try {
+      return await requestSelfSignature(...request);
+    } catch (error) {
+      if (attempt === selfSignature.attempts || !messageOf(error).includes(selfSignature.missing))
+        throw error;
+    }
+}
+
+/** Requests the key's OpenPGP self-signature. The key itself verifies it, so any server can supply it. */
+async function requestSelfSignature(
   key: PublicKey,
   options: CommonOptions,
   trust: EpochTrust,
@@ -117,12 +144,7 @@ async function fetchSelfSignature(
     const message = certificateMessage({ name, publicKey: fromHex(key), createdS });
     if (signature !== undefined && trust.verifier.verify(key, message, signature))
       return { createdS, certificate: signature };
-    throw new ServerError(
-      server,
-      200,
-      "NOT_FOUND",
-      "the writers have not created the key's self-signature yet",
-    );
+    throw new ServerError(server, 200, "NOT_FOUND", selfSignature.missing);
   });
   return response;
 }

@@ -10,15 +10,17 @@ import { debOf, npmOf, wheelOf } from "../clients/package-files.ts";
 import { type Net, smalti, startNet } from "../hosts/net.ts";
 import { serveStatic } from "../http/download-site.ts";
 
-/** A command that is still running then counts as one that goes on, milliseconds. */
-const runMsMax = 8000;
+/** A command is ended after this time, or sooner if an option makes it go on; milliseconds. */
+const runMsMax = { usual: 60_000, endless: 8000 };
+const endless = /--(watch|follow|every|bwlimit|from|observers)\b/;
 
-/** Loaded into each command: leaves a file if it looks into the directory `other-state`, or connects to the port 1. */
+/** Loaded into each command: leaves a file if it reads `other-state` or the other genesis, or connects to the port 1. */
 const touches = `
 const [fs, { Socket }] = [require("fs"), require("net")];
 const [{ readFile }, { connect }] = [fs.promises, Socket.prototype];
 fs.promises.readFile = (...args) => {
   if (String(args[0]).includes("other-state")) fs.writeFileSync("touched-state", "");
+  if (String(args[0]).includes("other/genesis")) fs.writeFileSync("touched-genesis", "");
   return readFile(...args);
 };
 Socket.prototype.connect = function (...args) {
@@ -31,7 +33,7 @@ require("module").syncBuiltinESMExports();`;
 const noise: readonly (readonly [RegExp, string])[] = [
   [/\b(run|tree|name)-\d+/g, "$1"],
   [/\d{4}-\d\d-\d\d[T ][\d:.]+Z?|\w{3}, \d\d \w{3} \d{4} [\d:]{8}/g, "TIME"],
-  [/(127\.0\.0\.\d):\d{4,5}/g, "$1"],
+  [/(127\.0\.0\.\d)[:_]\d{4,5}/g, "$1"],
   [/[\w+/-]{40,}=*|\b(?!\d{8,12}\b)[0-9a-f]{8,}\b|\b[0-9A-F]{16,}\b/g, "ID"],
   [/[+−-]?[\d.]+ ?(ms|s|[kM]?B\/s)\b/g, "MEASURE"],
   [/(height|epoch|index|notice|leaves|commit|message|version)("?:? )\d+/gi, "$1$2N"],
@@ -50,6 +52,8 @@ export interface Situation {
   readonly until?: RegExp | undefined;
   /** It runs just before that, with the command's URL in `$SERVER`. */
   readonly during?: string | undefined;
+  /** It runs last, and shows what the command has changed. */
+  readonly after?: string | undefined;
 }
 
 /** All that a run has shown, written or published. */
@@ -186,7 +190,7 @@ export class OptionFixture {
   }
 
   /** Runs a command in a new working directory. */
-  async run(line: string, { until, before, during }: Situation): Promise<Outcome> {
+  async run(line: string, { until, before, during, after }: Situation): Promise<Outcome> {
     const number = this.#runs++;
     const [cwd, tree] = [this.#at(`run-${number}`), `tree-${number}`];
     await cp(this.#at("template"), cwd, { recursive: true, verbatimSymlinks: true });
@@ -224,7 +228,7 @@ export class OptionFixture {
     const { code, output } = await observe(endsWithUs(child), until, (text) =>
       shell(during, { SERVER: /http:\/\/127[\d.:]+/.exec(text)?.[0] }),
     );
-    const published = source && (await this.#published(tree));
+    const published = [source && (await this.#published(tree)), await shell(after)].join("\n");
     const text = steady([code, output, await written(cwd), published].join("\n"));
     await rm(cwd, { recursive: true, force: true });
     return { code, text, isRefused: code === 2 && /^error: |\[USAGE\]/m.test(output) };
@@ -249,7 +253,10 @@ async function observe(
   // It may have started hosts.
   const end = (): unknown =>
     child.exitCode ?? child.signalCode ?? process.kill(-Number(child.pid), "SIGKILL");
-  const timer = setTimeout(end, runMsMax);
+  const timer = setTimeout(
+    end,
+    runMsMax[endless.test(child.spawnargs.join(" ")) ? "endless" : "usual"],
+  );
   const texts = ["", ""];
   let seen: Promise<string> | undefined;
   for (const [i, stream] of [child.stdout, child.stderr].entries())

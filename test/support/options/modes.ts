@@ -16,6 +16,13 @@ const embargo =
   "smalti publish files $T --embargo $SOON -o json | grep -o '[0-9a-f]\\{64\\}' | head -1";
 const joiner =
   "smalti init --home new --role writer --moniker $N --net $N:1 --listen 127.0.0.1:2 --external http://$N --join $URL";
+const ownKey = {
+  before: "smalti key create $N > /dev/null",
+  after:
+    "smalti key ls | grep $N; smalti publisher revoke $(smalti key ls -o json | grep -A9 $N | grep -o '[0-9a-f]\\{64\\}' | head -1) > /dev/null",
+};
+const withdrawAll =
+  "for id in $(smalti member plan | grep -o '\\b[0-9a-f]\\{16\\}  '); do smalti member withdraw $id > /dev/null 2>&1 || true; done";
 const newKey = "smalti keys gen publisher --out key | grep -o '[0-9a-f]\\{64\\}' | head -1";
 
 /** They change nothing that another one shows. */
@@ -39,7 +46,6 @@ export const readingModes: readonly Mode[] = [
   "takedown ls",
   "embargo ls",
   { line: "light --listen 127.0.0.1:0", until: /http:.*\n/, during: "curl -s $SERVER/base/a" },
-  "export www",
   "export www @-1s",
   { line: "demo files", until: /✓.*\n/ },
   "testnet",
@@ -79,7 +85,7 @@ export const readingModes: readonly Mode[] = [
   "clock",
   { line: "console --no-open", until: /http:.*\n/ },
   "proof make base/a",
-  "proof make --since 1",
+  { line: "proof make --since $ID", before: "curl -s $URL/.smalti/checkpoint | sed -n 2p" },
   "proof show ../proof",
   "proof check ../proof",
   "audit $URL",
@@ -110,6 +116,10 @@ export const readingModes: readonly Mode[] = [
 export const writingModes: readonly Mode[] = [
   { line: `serve files ${anyPorts}`, ...serving },
   { line: `serve files ${anyPorts} --packages`, ...serving, before: "cp ../demo_1.deb files/new" },
+  {
+    line: "export www --tree $T",
+    before: "smalti export www --tree $T > /dev/null; smalti rm $T/old > /dev/null",
+  },
   "publish files $T",
   "publish files $T --delete",
   "publish files $T --files-from list",
@@ -124,11 +134,11 @@ export const writingModes: readonly Mode[] = [
   "import dir ./files $T --keep",
   "rm $T/old",
   "cp base/new $T/old",
-  "cp base/new $T/old --delete",
+  "cp base/new $T --delete --max-delete 100%",
   {
     line: "rollback $T $ID",
     before:
-      "smalti publish files/a $T/first -o json | grep -o 'height.: *[0-9]*' | tr -dc 0-9; smalti publish files/new $T/more > /dev/null; smalti publish files/a $T/a > /dev/null",
+      "smalti publish files/a $T/first -o json | grep -o 'height.: *[0-9]*' | head -1 | tr -dc 0-9; smalti publish files/new $T/more > /dev/null; smalti publish files/a $T/a > /dev/null",
   },
   "log append text",
   { line: "takedown $T/unique --reason r", before: unique },
@@ -146,9 +156,12 @@ export const writingModes: readonly Mode[] = [
 
 /** They run one at a time. */
 export const administratorModes: readonly Mode[] = [
-  "snapshot create $N",
+  {
+    line: "snapshot create $N",
+    after: "smalti cat snapshots/$N | tr -d '\\n' | grep -c ^1$ || true",
+  },
   "expedite $T",
-  { line: "publisher grant $ID $N", before: newKey },
+  { line: "publisher grant $ID $N", before: newKey, after: "smalti publisher ls | grep $N" },
   { line: "publisher revoke $ID", before: newKey },
   { line: "key import $N key", before: "ssh-keygen -q -t ed25519 -N '' -f key" },
   "member describe w0 --label os=x",
@@ -159,14 +172,22 @@ export const administratorModes: readonly Mode[] = [
   "epoch upgrade",
   "epoch switch",
   "key create $N",
-  "key sign archive $N/dists/*/Release",
-  "key sign archive $N/f --as ssh",
-  { line: "key unsign archive $N/f", before: "smalti key sign archive $N/f --as ssh > /dev/null" },
-  { line: "member add request", before: `${joiner} > request` },
-  { line: "member replace w0 request", before: `${joiner} > request` },
+  { line: "key sign $N $N/dists/*/Release", ...ownKey },
+  { line: "key sign $N $N/f --as ssh", ...ownKey },
+  {
+    line: "key unsign $N $N/f",
+    ...ownKey,
+    before: `${ownKey.before}; smalti key sign $N $N/f --as ssh > /dev/null; smalti key sign $N --log > /dev/null`,
+  },
   "epoch end",
   "epoch reset-time $NOW",
   "member rotate-keys",
+];
+
+/** Their changes stay planned, since no epoch ends afterwards. */
+export const lastModes: readonly Mode[] = [
+  { line: "member add request", before: `${joiner} > request`, after: withdrawAll },
+  { line: "member replace w0 request", before: `${joiner} > request`, after: withdrawAll },
 ];
 
 /** These lack what they need, such as an embargo or a split. An option must change how they fail. */

@@ -27,7 +27,15 @@ export const samples: Readonly<Record<string, string | Sample>> = {
   "--exclude-from": "patterns",
   "--include": { value: "a", needs: "--exclude a" },
   "--delete-excluded": { needs: "--exclude old --exclude extra" },
-  "publish --max-delete": { value: "1%", shell: "echo > files/old" },
+  "add --skip-existing": {
+    shell:
+      "mkdir p; dpkg-deb -R ../demo_3.deb p; echo > p/other; dpkg-deb -b p other.deb > /dev/null; smalti add $R other.deb > /dev/null; rm -r p other.deb",
+  },
+  "export --max-delete": { value: "1%", shell: "mkdir -p www/$T; cp -r copy/extra www/$T/more" },
+  "epoch administrators --administrator": "$OTHER",
+  "simulate --cheats": "2",
+  "simulate --off":
+    "crashes,power-cuts,blackouts,partitions,one-way,flapping,storms,clogs,cuts,disk-errors,wipes,rot",
   "publish --strict": { shell: "mkfifo files/pipe; echo pipe >> list" },
   "serve --strict": { shell: "mkfifo files/pipe" },
   "import --no-strict": { shell: "mkfifo files/pipe" },
@@ -59,7 +67,7 @@ export const samples: Readonly<Record<string, string | Sample>> = {
   "--run": "true",
   "--allow-host": { value: "example.org", needs: "--run true" },
   "--observers": "1",
-  "--timeout": "1s",
+  "--timeout": { value: "9s", needs: "--observers 1" },
   "--every": "1h",
   "--also": "$DEAD",
   "--arch": "amd64",
@@ -93,7 +101,6 @@ export const samples: Readonly<Record<string, string | Sample>> = {
   "--role": "writer",
   "--moniker": "another",
   "--join": "$URL",
-  "epoch administrators --administrator": "$KEY",
   "--writer": "../w0.json",
   "--administrator": "$OTHER",
   "--threshold": "3",
@@ -146,9 +153,3 @@ export const samples: Readonly<Record<string, string | Sample>> = {
   "simulate --from": { value: "1000", needs: "--timeline timeline.svg" },
   "simulate --to": { value: "1000", needs: "--timeline timeline.svg" },
 };
-
-/**
- * Options whose effect needs more than this fixture, with the test that shows it. They are listed for one mode, or for
- * all modes of a command.
- */
-export const shownElsewhere: Readonly<Record<string, string>> = {};

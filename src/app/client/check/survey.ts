@@ -76,7 +76,9 @@ function kindsOf(path: string, { size }: File): readonly string[] {
   if (size > limits.packedBlobBytesMax) return [size > wholeBytesMax / 8 ? "larger" : "large"];
   return [
     `tree ${path.slice(0, path.indexOf("/"))}`,
-    ...(/[^\w./-]/.test(path) ? ["escaped"] : []),
+    ...(/[^\w./-]/.exec(path) ?? []).map((first) =>
+      `escaped ${first}`.replace(/[^ -~]/, "non-ASCII"),
+    ),
     ...(/\.(gz|xz|tgz)$/.test(path) ? ["compressed"] : []),
     ...(/\.(txt|html?|sh|md)$/.test(path) ? ["text"] : []),
   ];
