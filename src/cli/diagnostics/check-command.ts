@@ -139,13 +139,20 @@ async function check(link: string | undefined, flags: CheckFlags, command: Comma
       isMirror: ofMirror !== undefined,
       isAlone: !linked && (await runsSoleWriter(options, trust)),
     });
-  if (ok) return;
-  const { writers, faults } = trust.network;
+  if (!ok) throw failureOf(verdict, silent, trust);
+}
+
+function failureOf(
+  verdict: HealthVerdict,
+  silent: readonly string[],
+  { network }: EpochTrust,
+): CodedError {
+  const { writers, faults } = network;
   if (silent.length === writers.length)
-    throw new CodedError("NO_SERVER", "no writer responds at its URL");
+    return new CodedError("NO_SERVER", "no writer responds at its URL");
   if (writers.length - silent.length <= faults.f)
-    throw new CodedError("NO_QUORUM", "too few writers respond");
-  throw new CodedError(
+    return new CodedError("NO_QUORUM", "too few writers respond");
+  return new CodedError(
     "INCOMPLETE",
     `the check found ${verdict === "failing" ? "problems in the network" : "warnings or unknowns"}`,
   );

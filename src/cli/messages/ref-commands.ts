@@ -28,7 +28,6 @@ import {
   type CommonOptions,
   loadOfflineTrust,
   loadRoleKey,
-  loadTrust,
   openClient,
   secondsFlag,
   selectServers,

@@ -17,7 +17,6 @@ import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
   loadOfflineTrust,
-  loadTrust,
   openClient,
   withOutput,
   withTrust,
