@@ -21,8 +21,11 @@ const ownKey = {
   after:
     "smalti key ls | grep $N; smalti publisher revoke $(smalti key ls -o json | grep -A9 $N | grep -o '[0-9a-f]\\{64\\}' | head -1) > /dev/null",
 };
-const withdrawAll =
-  "for id in $(smalti member plan | grep -o '\\b[0-9a-f]\\{16\\}  '); do smalti member withdraw $id > /dev/null 2>&1 || true; done";
+/** Shows the change that the command has planned, and withdraws it. */
+const withdrawLast = `smalti member plan -o json | node -e '
+  const last = JSON.parse(require("fs").readFileSync(0)).planned.at(-1);
+  console.log(last?.id, JSON.stringify(last));' > last
+  cat last; smalti member withdraw $(cut -d" " -f1 last) > /dev/null 2>&1 || true`;
 const newKey = "smalti keys gen publisher --out key | grep -o '[0-9a-f]\\{64\\}' | head -1";
 
 /** They change nothing that another one shows. */
@@ -161,13 +164,17 @@ export const administratorModes: readonly Mode[] = [
     after: "smalti cat snapshots/$N | tr -d '\\n' | grep -c ^1$ || true",
   },
   "expedite $T",
-  { line: "publisher grant $ID $N", before: newKey, after: "smalti publisher ls | grep $N" },
+  {
+    line: "publisher grant $ID $N",
+    before: newKey,
+    after: "smalti publisher ls | grep $N || true",
+  },
   { line: "publisher revoke $ID", before: newKey },
   { line: "key import $N key", before: "ssh-keygen -q -t ed25519 -N '' -f key" },
-  "member describe w0 --label os=x",
+  { line: "member describe w0 --label os=x", after: withdrawLast },
   "epoch length 30d",
   "epoch budget 200000",
-  "epoch rule --writers 1 --faults 0",
+  { line: "epoch rule --writers 1 --faults 0", after: withdrawLast },
   "epoch administrators --administrator $ADMIN --threshold 1",
   "epoch upgrade",
   "epoch switch",
@@ -186,8 +193,8 @@ export const administratorModes: readonly Mode[] = [
 
 /** Their changes stay planned, since no epoch ends afterwards. */
 export const lastModes: readonly Mode[] = [
-  { line: "member add request", before: `${joiner} > request`, after: withdrawAll },
-  { line: "member replace w0 request", before: `${joiner} > request`, after: withdrawAll },
+  { line: "member add request", before: `${joiner} > request`, after: withdrawLast },
+  { line: "member replace w0 request", before: `${joiner} > request`, after: withdrawLast },
 ];
 
 /** These lack what they need, such as an embargo or a split. An option must change how they fail. */

@@ -103,7 +103,7 @@ describe("a sole writer whose clock is a year ahead", () => {
     assert.equal(await aptAccepts(), false);
     assert.match(
       (await net.run("publish", at("key.asc"), "secret/key", ...embargo)).stderr,
-      /would end early/,
+      /could end early/,
     );
     assert.match((await net.run("epoch", "reset-time", "2020-01-01T00:00Z")).stderr, /CLOCK_WRONG/);
     const checked = await net.run("check");

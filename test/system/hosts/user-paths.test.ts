@@ -97,12 +97,13 @@ describe("check follows the paths of users", () => {
       status(503),
       /own port.* works → .*sendfile = false/,
     ],
+    ["a proxy withholds files", /^\/files\//, status(451), /HTTP 451/],
     ["a tree is denied", /^\/repo\//, status(403), /HTTP 403.* → .*access rules/],
     ["an escaped name is not passed on", /%20/, status(400), /a b\+c: HTTP 400.* → .*unchanged/],
     [
       "a body is changed",
       /^\/files\/(news|a%20)/,
-      (_, response) => void response.end("other"),
+      (_, response) => void response.writeHead(200, { "smalti-height": 999 }).end("other"),
       /not the published ones/,
     ],
     [

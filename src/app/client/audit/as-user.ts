@@ -43,10 +43,6 @@ export interface UserRequest {
   readonly chosenBy?: string;
 }
 
-/** Whether hosts may rewrite the file at a path for the client or the mirror, so that it has no fixed digest. */
-export const isRewritten = (path: string): boolean =>
-  /\/(index\.(html|json|v1_\w+)|config\.json)$|\/project\/trace\//.test(path);
-
 /**
  * Requests a URL as curl or apt would: without any header of smalti's, so that it takes their path through proxies and
  * caches. It follows redirects, but to no other private address. Throws if the transfer fails.

@@ -4,7 +4,7 @@ import { isTreeName, type Leaf } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import { AbsentError, checkReceipt, MirrorClient, poolOf } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
-import { getAsUser, isRewritten } from "./as-user.ts";
+import { getAsUser } from "./as-user.ts";
 import { sampleFiles } from "./sample-files.ts";
 import { requestSigned } from "./served-receipt.ts";
 import { auditStaticFile } from "./static-sample.ts";
@@ -69,16 +69,26 @@ export async function auditMirror(options: {
   const head = mirrorHead.head ?? newest;
   const width =
     options.mayEstimate === true ? Math.max(widthMin, 2 * sample) : Number.POSITIVE_INFINITY;
-  const drawn = await sampleFiles(client, head.trees, { count: sample, width, trees });
+  // The hosts may have dropped the height of a static mirror.
+  const nodes = trees
+    ? new MirrorClient({ trust, servers: [...client.servers, mirror], marks: "none" })
+    : client;
+  const drawn = await sampleFiles(nodes, head.trees, { count: sample, width, trees });
   const check = async (path: string, file: File): Promise<SampleResult> => {
-    if (trees === undefined) return auditFile({ trust, client, mirror }, { path, file, head });
+    const sample = { path, file, head };
+    if (trees === undefined)
+      return auditFile(mirror, sample, () => auditSigned({ trust, client, mirror }, sample));
     const isOutdated = async () =>
       newest.height > head.height && (await contentAt(client, newest, path)) !== file.digest;
-    return {
+    // Verifying clients also need the directories above the file.
+    const examined = {
       path,
-      ...(await auditStaticFile(direct, { path, head }, isOutdated)),
+      ...(await auditStaticFile(direct, sample, isOutdated)),
       evidence: undefined,
     };
+    return examined.outcome === "right"
+      ? auditFile(mirror, sample, async () => examined)
+      : examined;
   };
   const samples: SampleResult[] = [];
   const notices = await viewOfState(client, head, newest).notices();
@@ -144,25 +154,36 @@ interface Sample {
   readonly head: VerifiedHead;
 }
 
-/** Downloads a file as users do. A signed response takes another path through a proxy, so it serves only as evidence. */
-async function auditFile(context: Auditing, sample: Sample): Promise<SampleResult> {
-  const { path, file, head } = sample;
-  const plain = await getAsUser(`${context.mirror}/${encodePath(path)}`, {
-    bytesMax: file.size,
-  }).catch(messageOf);
-  if (typeof plain !== "string" && plain.status === 200 && plain.digest === file.digest)
-    return { path, outcome: "right", detail: "", evidence: undefined };
-  const signed = await auditSigned(context, sample);
-  if (signed.outcome !== "right") return signed;
-  const differs = (outcome: SampleResult["outcome"], detail: string): SampleResult => ({
-    ...signed,
-    outcome,
-    detail: `${detail}, although a signed request succeeds; check the proxy or cache in front of it`,
-  });
-  if (typeof plain === "string") return differs("no answer", plain);
-  if (Number(plain.headers["smalti-height"]) > head.height) return signed;
-  if (plain.status !== 200) return differs("missing", `HTTP ${plain.status}`);
-  return isRewritten(path) ? signed : differs("wrong", "wrong content");
+/** Downloads a file as users do. Returns what is wrong with the response, if anything. */
+async function downloadAsUser(
+  mirror: string,
+  { path, file }: Pick<Sample, "path" | "file">,
+): Promise<Pick<SampleResult, "outcome" | "detail"> | undefined> {
+  const url = `${mirror}/${encodePath(path)}`;
+  const response = await getAsUser(url, { bytesMax: file.size }).catch(messageOf);
+  if (typeof response === "string") return { outcome: "no answer", detail: response };
+  if (response.status !== 200) return { outcome: "missing", detail: `HTTP ${response.status}` };
+  return response.digest === file.digest
+    ? undefined
+    : { outcome: "wrong", detail: "wrong content" };
+}
+
+/**
+ * Audits a file by a user's request. `examine` makes the requests of a verifying client, which take another path through
+ * a proxy. They tell whether the file has changed meanwhile, and may yield evidence.
+ */
+async function auditFile(
+  mirror: string,
+  sample: Sample,
+  examine: () => Promise<SampleResult>,
+): Promise<SampleResult> {
+  const right = { path: sample.path, outcome: "right", detail: "", evidence: undefined } as const;
+  if ((await downloadAsUser(mirror, sample)) === undefined) return right;
+  const examined = await examine();
+  const fault = examined.outcome === "right" && (await downloadAsUser(mirror, sample));
+  if (!fault) return examined;
+  const detail = `${fault.detail}, although a verifying client succeeds; check the proxy or cache in front of it`;
+  return { ...right, outcome: fault.outcome, detail };
 }
 
 async function auditSigned(context: Auditing, { path, file, head }: Sample): Promise<SampleResult> {

@@ -114,7 +114,11 @@ function requestPart(
         ? "has"
         : "alters",
     // A busy or lagging server may still have the file.
-    (error: unknown) =>
-      error instanceof ServerError && lossCodes.has(error.code) ? "lacks" : undefined,
+    (error: unknown) => {
+      if (!(error instanceof ServerError)) return undefined;
+      // Its operator withholds the file, and has not lost it.
+      if (error.status === 451 && error.code !== "HTTP") return "has";
+      return lossCodes.has(error.code) ? "lacks" : undefined;
+    },
   );
 }

@@ -54,6 +54,8 @@ export function proxyCure(
 /** The cure for a failure of the host itself. */
 export function hostCure({ kind, hostCode = "" }: Failure): string {
   if (kind === "address") return proxyCures.address;
+  if (/TAKEN_DOWN|WITHHELD/.test(hostCode))
+    return "on that host, see why it withholds files: smalti takedown ls";
   if (kind === "slow")
     return "raise [replication] bwlimit_out of that host, or check its disk and its link";
   return kind === "altered" || kind === "transfer" || hostCode.startsWith("BLOB_")

@@ -32,7 +32,7 @@ import {
   type MirrorLag,
   staticHead,
 } from "./static-mirror.ts";
-import { type Certified, survey } from "./survey.ts";
+import { type Certified, isCurrent, survey, type Target } from "./survey.ts";
 import { uploadFindings } from "./upload-findings.ts";
 import { brokenPathFinding, tryUserPaths } from "./user-paths.ts";
 
@@ -184,7 +184,12 @@ async function contentFindings(
   const { trust, client, head } = state;
   const surveyed = survey(state, undefined);
   const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
-    const plan = { targets: (await surveyed).targets, height: head.height };
+    const plan = {
+      targets: (await surveyed).targets,
+      height: head.height,
+      isCurrent: async (target: Target) =>
+        isCurrent({ client, head: await client.newestHead() }, target),
+    };
     const running = named.flatMap(({ report, ...host }) => (report ? { ...host, report } : []));
     const results = await Promise.all(running.map((host) => tryUserPaths(host, plan)));
     const isEverywhere = running.every(({ isWriter }, i) => !isWriter || results[i]);

@@ -35,10 +35,14 @@ const packumentBytesMax = 4 * 1024 * 1024;
 /** A host may be switching to a new height, or repairing a file. */
 const retryMs = 1500;
 
+/** Whether a host says that its operator withholds the file. */
+export const isWithheld = ({ detail, hostCode }: Failure): boolean =>
+  hostCode !== undefined && detail.startsWith("HTTP 451");
+
 /** Requests a target, and once more if that fails. */
 export async function download(source: Source, target: Target): Promise<Failure | undefined> {
   const failure = await attempt(source, target).catch(transferFailure);
-  if (failure === undefined || failure.kind === "slow") return failure;
+  if (failure === undefined || failure.kind === "slow" || isWithheld(failure)) return failure;
   await sleep(retryMs);
   return attempt(source, target).catch(transferFailure);
 }
@@ -91,8 +95,6 @@ async function attempt(source: Source, target: Target): Promise<Failure | undefi
   const request = { bytesMax: Math.min(size, wholeBytesMax), ...(isLarge && large) };
   const response = await getAsUser(url, request);
   const height = Number(response.headers["smalti-height"] ?? Number.NaN);
-  // An update may have changed the path since, and an operator may withhold a file.
-  if (height > source.height || response.status === 451) return undefined;
   const failure = "file" in target ? judge(response, target) : judgePage(response);
   return failure !== undefined && height < source.height && failure.kind !== "slow"
     ? { kind: "stale", detail: `the response is of height ${height}, not ${source.height}` }
@@ -133,7 +135,7 @@ async function downloadPackage({ url }: Source, path: string): Promise<Failure |
   const request = { bytesMax: packumentBytesMax, keptBytes: packumentBytesMax };
   const headers = { accept: "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8" };
   const page = await getAsUser(`${url}/${spelled}`, { ...request, headers });
-  if (page.status !== 200) return page.status === 451 ? undefined : statusFailure(page);
+  if (page.status !== 200) return statusFailure(page);
   const [manifest] = Object.values(Object(parseLeniently(page.start.toString())["versions"]));
   const tarball: unknown = Object(Object(manifest).dist).tarball;
   if (typeof tarball !== "string" || !tarball.includes(`/${path}/-/`)) return undefined;

@@ -7,7 +7,7 @@ import { Digest } from "../../../core/base/index.ts";
 import { fieldOf, linesOf, type Stanza } from "../../shared/import/index.ts";
 import { fetchWhole } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
-import { type Certified, entryAt } from "./survey.ts";
+import { type Certified, entryAt, isBehindLink } from "./survey.ts";
 
 /** Bounds on the listed files that are looked up, and on a list of packages that is read. */
 const max = { indices: 200, packages: 50, packedBytes: 4e6, openBytes: 32e6 };
@@ -18,11 +18,18 @@ interface Listed {
   readonly digest: string;
 }
 
+/** Why an index does not match the files. */
+interface ListFault {
+  readonly why: string;
+  /** Whether only some packages are missing, as after an import of a selection. */
+  readonly lacksSome?: boolean;
+}
+
 type Presence = "right" | "absent" | "different";
 
 async function presenceOf(state: Certified, { path, digest }: Listed): Promise<Presence> {
   const entry = await entryAt(state, path);
-  if (entry === undefined) return "absent";
+  if (entry === undefined) return (await isBehindLink(state, path)) ? "right" : "absent";
   return entry.kind !== "file" || entry.digest === digest.toLowerCase() ? "right" : "different";
 }
 
@@ -40,7 +47,7 @@ async function compare(
 export async function repomdFault(
   state: Certified,
   { directory, text }: { readonly directory: string; readonly text: string },
-): Promise<string | undefined> {
+): Promise<ListFault | undefined> {
   const root = directory.replace(/repodata$/, "");
   const listed = text
     .split("<data ")
@@ -56,17 +63,17 @@ export async function repomdFault(
   return describe(different[0], "has other content") ?? describe(absent[0], "is not published");
 }
 
-const describe = (listed: Listed | undefined, fault: string): string | undefined =>
-  listed && `it lists ${listed.path}, which ${fault}`;
+const describe = (listed: Listed | undefined, fault: string): ListFault | undefined =>
+  listed && { why: `it lists ${listed.path}, which ${fault}` };
 
 /** Returns why apt could not use the files that a suite lists. A mirror may have only some of them. */
 export async function suiteFault(
   state: Certified,
   { directory, release }: { readonly directory: string; readonly release: Stanza },
-): Promise<string | undefined> {
+): Promise<ListFault | undefined> {
   const lines = linesOf(release, "SHA256");
   if (lines.length === 0)
-    return fieldOf(release, "SHA512") ? undefined : "it lists no index with a SHA-256";
+    return fieldOf(release, "SHA512") ? undefined : { why: "it lists no index with a SHA-256" };
   const listed = lines.flatMap((line) => {
     const [digest = "", , name = ""] = line.split(/\s+/);
     const isList = /^[\w./+-]*(Packages|Sources)(\.\w+)?$/.test(name) && !name.includes("..");
@@ -99,7 +106,7 @@ async function packageFault(
   state: Certified,
   root: string,
   text: string,
-): Promise<string | undefined> {
+): Promise<ListFault | undefined> {
   const stanzas = text.split("\n\n");
   const first = randomInt(Math.max(1, stanzas.length - max.packages));
   const listed = stanzas.slice(first, first + max.packages).flatMap((stanza) => {
@@ -109,10 +116,12 @@ async function packageFault(
   });
   const { right, absent, different } = await compare(state, listed);
   const notices = await viewOfState(state.client, state.head).notices();
-  // An import may select a few packages of a large archive.
-  const isSelection = right.length < absent.length && stanzas.length > max.packages;
-  for (const one of isSelection ? [] : absent)
-    if ((await notices.covering(one.path, Digest(one.digest))).length === 0)
-      return describe(one, "is not published");
-  return describe(different[0], "has other content");
+  if (different.length > 0) return describe(different[0], "has other content");
+  for (const one of absent) {
+    if ((await notices.covering(one.path, Digest(one.digest))).length > 0) continue;
+    const top = one.path.slice(0, one.path.indexOf("/", root.length + 1));
+    const hasOthers = right.length > 0 || (await entryAt(state, top)) !== undefined;
+    return { why: `it lists ${one.path}, which is not published`, lacksSome: hasOthers };
+  }
+  return undefined;
 }

@@ -16,6 +16,8 @@ export interface SignedIndex {
   readonly text: Buffer | undefined;
 }
 
+const gpgvSecondsMax = 10;
+
 /** Whether a key file, with or without armour, contains the key of a signing rule. */
 export function containsKey(keyFile: Buffer, { key }: KeyRule): boolean {
   const decoded = Buffer.from(dearmour(keyFile.toString("latin1"), "PUBLIC KEY BLOCK"));
@@ -33,6 +35,8 @@ export async function whyGpgvRefuses(
   { signature, text }: SignedIndex,
   keyFile: Buffer,
 ): Promise<string | undefined> {
+  // gpgv would decompress other packets without a bound.
+  if (readSignatureFile(signature) === undefined) return "it is no OpenPGP signature of version 4";
   const work = await mkdtemp(join(tmpdir(), "smalti-check-"));
   const save = async (name: string, bytes: Buffer): Promise<string> => {
     await writeFile(join(work, name), bytes);
@@ -43,7 +47,10 @@ export async function whyGpgvRefuses(
     const signed = text
       ? ({ kind: "detached", file: await save("text", text), signature: file } as const)
       : ({ kind: "inline", file } as const);
-    return await gpgvFault(await save("key", keyFile), signed, work);
+    return await gpgvFault(await save("key", keyFile), signed, {
+      work,
+      hoursMax: gpgvSecondsMax / 3600,
+    });
   } finally {
     await rm(work, { recursive: true, force: true });
   }

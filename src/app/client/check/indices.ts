@@ -1,6 +1,6 @@
 // Judges the signed indices of repositories by the rules of apt and dnf.
 
-import { shellQuote } from "../../../core/base/index.ts";
+import { CodedError, shellQuote } from "../../../core/base/index.ts";
 import { isCovered, type KeyRule } from "../../../core/mirror/index.ts";
 import { conclusion, type HealthFinding, oneLine } from "../../shared/health/index.ts";
 import { fieldOf, type Stanza, stanzasOf, unverifiedText } from "../../shared/import/index.ts";
@@ -11,7 +11,7 @@ import {
   signedPatterns,
 } from "../../shared/repository-layout/index.ts";
 import { signedAtMs } from "../../shared/signatures/index.ts";
-import { certifiedRules } from "../health/index.ts";
+import { certifiedRules, probed } from "../health/index.ts";
 import { type EpochTrust, fetchWhole } from "../verify/index.ts";
 import { repomdFault, suiteFault } from "./index-contents.ts";
 import {
@@ -24,6 +24,8 @@ import { type Certified, entryAt } from "./survey.ts";
 
 /** As apt's `Acquire::Max-FutureTime`, milliseconds. */
 const futureMs = 10_000;
+/** No index is begun after this time, milliseconds. */
+const allMs = 60_000;
 const indexBytesMax = 4 * 1024 * 1024;
 /** Where other tools' users put the key of a repository. */
 const usualKeyNames = ["key.gpg", "public.key", "pubkey.gpg", "KEY.gpg", "gpg.key"];
@@ -61,16 +63,27 @@ export async function indexFindings(
   if (directories.length === 0) return [];
   const rules = await certifiedRules(state.trust, state.client.servers);
   const findings = new Map<string, HealthFinding>();
+  const endMs = performance.now() + allMs;
   for (const directory of directories) {
-    const index = await readIndex(state, directory, rules);
-    const fault = index && (await findFault(state, index));
-    if (!fault || findings.has(fault.next)) continue;
-    const why = `${index.release ? "apt" : "dnf"} ${fault.isPartial ? "may refuse" : "refuses"} ${index.path}: ${fault.why}`;
-    const code = fault.isPartial ? "index-doubtful" : "index-refused";
-    findings.set(fault.next, conclusion(code, oneLine(why, 600), oneLine(fault.next, 1000)));
+    const found = await probed(oneLine(directory, 200), async () => {
+      if (performance.now() > endMs) throw new CodedError("TOO_SLOW", "there is no time left");
+      const index = await readIndex(state, directory, rules);
+      const fault = index && (await findFault(state, index));
+      return fault ? [findingOf(index, fault)] : [];
+    });
+    for (const finding of found)
+      if (!findings.has(finding.next)) findings.set(finding.next, finding);
   }
   return [...findings.values()];
 }
+
+function findingOf({ release, path }: Index, { why, next, isPartial }: Fault): HealthFinding {
+  const text = `${release ? "apt" : "dnf"} ${isPartial ? "may refuse" : "refuses"} ${path}: ${why}`;
+  return conclusion(isPartial ? "index-doubtful" : "index-refused", oneLine(text, 600), next);
+}
+
+/** A publisher chooses the names of files, and must not write the advice. */
+const plain = (path: string): string => (/^[\w./+@~-]{1,200}$/.test(path) ? path : "PATH");
 
 async function readFile(state: State, path: string): Promise<Buffer | undefined> {
   const entry = await entryAt(state, path);
@@ -109,24 +122,25 @@ async function readIndex(
 
 async function findFault(state: State, index: Index): Promise<Fault | undefined> {
   const { directory, release, text } = index;
-  const contentFault = async (): Promise<Fault | undefined> => {
-    const why = await (release
-      ? suiteFault(state, { directory, release })
-      : repomdFault(state, { directory, text }));
-    return why === undefined ? undefined : { why, next: rewriteCure(index) };
-  };
+  const listed = await (release
+    ? suiteFault(state, { directory, release })
+    : repomdFault(state, { directory, text }));
+  const isPartial = listed?.lacksSome === true && !index.isManaged;
+  const next = `${rewriteCure(index)}${isPartial ? "; if it is imported with --package, this is intended" : ""}`;
+  const contentFault = listed && { why: listed.why, next, isPartial };
   return (
     dateFault(index) ??
-    (await contentFault()) ??
+    (isPartial ? undefined : contentFault) ??
     (await signatureFault(state, index)) ??
+    contentFault ??
     nameFault(index)
   );
 }
 
 function rewriteCure({ root, isManaged }: Index): string {
   return isManaged
-    ? `undo the update that changed it; find that with: smalti log ${shellQuote(root.replace(/\/.*/s, ""))}; then: smalti rollback --help`
-    : `let the tool that writes ${root} generate and sign its indices again, and publish the whole directory; if it is imported, run the import again`;
+    ? `undo the update that changed it; find that with: smalti log ${plain(root.replace(/\/.*/s, ""))}; then: smalti rollback --help`
+    : `let the tool that writes ${plain(root)} generate and sign its indices again, and publish the whole directory; if it is imported, run the import again`;
 }
 
 function dateFault(index: Index): Fault | undefined {
@@ -162,7 +176,7 @@ function clockCure(index: Index): string {
 
 const signAgain = (index: Index): string =>
   index.isManaged
-    ? `sign again: smalti repo set ${shellQuote(index.root)} --gpg-key KEY`
+    ? `sign again: smalti repo set ${plain(index.root)} --gpg-key KEY`
     : rewriteCure(index);
 
 function nameFault({ release, directory, ...index }: Index): Fault | undefined {
@@ -173,7 +187,7 @@ function nameFault({ release, directory, ...index }: Index): Fault | undefined {
   if (names.length === 0 || names.some((name) => name.split("/")[0] === suite)) return undefined;
   return {
     why: `it names the suite ${names.join(" or ")}, not ${suite}`,
-    next: `make ${directory} a link to the suite that it copies; or ${rewriteCure({ ...index, release, directory })}`,
+    next: `make ${plain(directory)} a link to the suite that it copies; or ${rewriteCure({ ...index, release, directory })}`,
     isPartial: true,
   };
 }
@@ -182,13 +196,14 @@ async function signatureFault(state: State, index: Index): Promise<Fault | undef
   const { signed, rule, release, isManaged } = index;
   if (signed === undefined) return release || isManaged ? unsignedFault(index) : undefined;
   const signer = rule && isSignedByWriters(signed, rule) ? rule : undefined;
-  for (const key of await publishedKeys(state, index)) {
-    const fault = await (signer
-      ? writersKeyFault(signed, key, signer)
-      : ownKeyFault(signed, key, index));
-    if (fault !== undefined) return fault;
-  }
-  return undefined;
+  const judge = (key: KeyFile): Promise<Fault | undefined> =>
+    signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index);
+  const keys = await publishedKeys(state, index);
+  // Users have one of these files, and all of smalti's own must work.
+  const own = keys.filter(({ path }) => /\/(key|gpg-key)\.asc$/.test(path) && isManaged);
+  const faults: (Fault | undefined)[] = [];
+  for (const key of own.length > 0 ? own : keys) faults.push(await judge(key));
+  return own.length > 0 || faults.every(Boolean) ? faults.find(Boolean) : undefined;
 }
 
 interface KeyFile {
@@ -206,7 +221,7 @@ async function writersKeyFault(
     return undefined;
   return {
     why: `the key ${signer.name} has signed it, but ${path} has another key`,
-    next: `save the output of smalti key show ${signer.name}, publish it as ${path}, and tell the users; or sign with the earlier key again: smalti key sign --help`,
+    next: `save the output of smalti key show ${signer.name}, publish it as ${plain(path)}, and tell the users; or sign with the earlier key again: smalti key sign --help`,
   };
 }
 
@@ -219,12 +234,12 @@ async function ownKeyFault(
   if (why === undefined) return undefined;
   return {
     why: `the key ${path} does not verify it: ${why}`,
-    next: `if the key has expired, extend it; export the key that signs as ${path}; then ${signAgain(index)}`,
+    next: `if the key has expired, extend it; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
   };
 }
 
 function unsignedFault({ root, rule }: Index): Fault {
-  const patterns = signedPatterns(root).map(shellQuote).join(" ");
+  const patterns = signedPatterns(plain(root)).map(shellQuote).join(" ");
   return {
     why: "it is not signed",
     next: rule

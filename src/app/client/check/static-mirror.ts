@@ -10,11 +10,11 @@ import {
 } from "../../shared/health/index.ts";
 import { getAsUser } from "../audit/index.ts";
 import { probed } from "../health/index.ts";
-import { type EpochTrust, formatAge, MirrorClient, poolOf } from "../verify/index.ts";
+import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
 import { download } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
-import { type Certified, entryAt, survey, type Target } from "./survey.ts";
+import { type Certified, isCurrent, survey } from "./survey.ts";
 
 /** An exporter may take this long for an update, and verifying clients refuse a state of this age; seconds. */
 const agesS = { grace: 30, stale: 86_400 };
@@ -87,7 +87,8 @@ export async function checkStaticMirror(
     // An exporter keeps deleted files for a while, and a web server has no pages for npm.
     for (const target of targets.filter(({ kind }) => kind === "file")) {
       const failure = await download({ url, height: head.height }, target);
-      if (failure === undefined || (await hasChanged(target, newest))) continue;
+      // An exporter writes the files of a state before its proof.
+      if (failure === undefined || !(await isCurrent(await latest(newest), target))) continue;
       const why = `users cannot download ${url}/${oneLine(target.path, 300)}: ${failure.detail}`;
       return [
         conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url),
@@ -99,10 +100,8 @@ export async function checkStaticMirror(
   return { lag, findings };
 }
 
-/** An exporter writes the files of a state before its proof. */
-async function hasChanged(target: Target, newest: Certified): Promise<boolean> {
-  const entry = await entryAt(newest, target.path);
-  return "file" in target && (entry?.kind !== "file" || entry.digest !== target.file.digest);
+async function latest({ client }: Certified): Promise<Certified> {
+  return { client, head: await internalsOf(client).heads.latest() };
 }
 
 async function measureLag({ url, head }: StaticMirror, newest: Certified): Promise<MirrorLag> {

@@ -11,7 +11,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { markerDirectory } from "../../shared/repository-layout/index.ts";
-import { isRewritten, sampleFiles } from "../audit/index.ts";
+import { sampleFiles } from "../audit/index.ts";
 import { AbsentError, type MirrorClient, streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
 
@@ -52,6 +52,24 @@ export function entryAt({ client, head }: Certified, path: string): Promise<Entr
     if (!(error instanceof AbsentError)) throw error;
     return undefined;
   });
+}
+
+/** Whether a directory above a path is a link, so that the path may lead to a file although it has no entry. */
+export async function isBehindLink(state: Certified, path: string): Promise<boolean> {
+  const names = path.split("/").slice(0, 16);
+  const above = names.slice(2).map((_, i) => entryAt(state, names.slice(0, i + 2).join("/")));
+  return (await Promise.all(above)).some((entry) => entry?.kind === "link");
+}
+
+/** Whether a target still is what it was in the state that was surveyed. No server's claim excuses a response. */
+export async function isCurrent(state: Certified, target: Target): Promise<boolean> {
+  const entry = await entryAt(state, target.path);
+  if (target.kind === "deleted")
+    return entry === undefined && !(await isBehindLink(state, target.path));
+  if (!("file" in target)) return entry !== undefined;
+  const notices = await viewOfState(state.client, state.head).notices();
+  const isSame = entry?.kind === "file" && entry.digest === target.file.digest;
+  return isSame && (await notices.covering(target.path, entry.digest)).length === 0;
 }
 
 /** Keeps one random item of each kind. */
@@ -106,7 +124,7 @@ export async function survey(
   const onFile = (path: string, file: File): void => {
     const page = pageOf(path);
     if (page) pages?.offer(`${page.kind} ${path.includes("@")}`, page);
-    if (isRewritten(path) || path.includes(markerDirectory)) return;
+    if (path.includes(markerDirectory)) return;
     const chosen = file.size > limits.packedBlobBytesMax ? large : small;
     for (const kind of kindsOf(path, file)) chosen?.offer(kind, { kind: "file", path, file });
   };
@@ -121,7 +139,7 @@ export async function survey(
   const indexDirectories = await findIndexDirectories(state, metadata);
   const all = [
     ...(await indexTargets(state, indexDirectories)),
-    ...(await recentChanges(state)).filter(({ path }) => isChosen(path) && !isRewritten(path)),
+    ...(await recentChanges(state)).filter(({ path }) => isChosen(path)),
     ...[small, pages, large].flatMap((one) => one?.items ?? []),
   ];
   const notices = await viewOfState(state.client, state.head).notices();

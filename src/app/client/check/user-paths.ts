@@ -3,7 +3,14 @@ import { call, hostHealthEndpoint } from "../../shared/api/index.ts";
 import type { HealthFinding, LocalHost, SelfReport } from "../../shared/health/index.ts";
 import { conclusion, observation, oneLine } from "../../shared/health/index.ts";
 import { hostCure, proxyCure, rateLimitCure } from "./blame.ts";
-import { download, downloadBurst, downloadHead, type Failure, type Source } from "./downloads.ts";
+import {
+  download,
+  downloadBurst,
+  downloadHead,
+  type Failure,
+  isWithheld,
+  type Source,
+} from "./downloads.ts";
 import type { Target } from "./survey.ts";
 
 /** A host that responds at a URL which users request. */
@@ -38,27 +45,51 @@ function ownUrlOf({ url, report, local }: PublicHost): string | undefined {
   return local?.ownUrl ?? (port ? `http://${new URL(url).hostname}:${port}` : undefined);
 }
 
-/** Downloads the targets of a height through a host's URL. Returns the first failure; the others mostly share its cause. */
-export async function tryUserPaths(
+/** What to download. */
+interface Plan {
+  readonly targets: readonly Target[];
+  readonly height: number;
+  /** Whether no update has changed a target since that height. */
+  readonly isCurrent: (target: Target) => Promise<boolean>;
+}
+
+const request = (source: Source, target: Target | undefined): Promise<Failure | undefined> =>
+  target ? download(source, target) : downloadHead(source);
+
+async function firstFailure(
+  url: string,
+  { targets, height, isCurrent }: Plan,
+): Promise<Pick<Comparison, "target" | "failure"> | undefined> {
+  let withheld = 0;
+  for (const target of [...targets, undefined]) {
+    const failure = await request({ url, height }, target);
+    if (failure === undefined || (target && !(await isCurrent(target)))) continue;
+    // An operator may withhold some files.
+    if (!isWithheld(failure) || ++withheld > Math.max(1, targets.length / 2))
+      return { target, failure };
+  }
+  return undefined;
+}
+
+/** Repeats a request that has failed on the host's own port. */
+async function compare(
   host: PublicHost,
-  { targets, height }: { readonly targets: readonly Target[]; readonly height: number },
-): Promise<BrokenPath | undefined> {
+  { target, failure, height }: Pick<Comparison, "target" | "failure"> & { readonly height: number },
+): Promise<BrokenPath> {
+  const url = ownUrlOf(host);
+  const isReachable = url && url !== host.url && (await reportAt(url, host.report.nodeKey));
+  const direct = isReachable ? { url, failure: await request({ url, height }, target) } : undefined;
+  return explain(host, { target, failure, direct, isDirect: url === host.url });
+}
+
+/** Downloads the targets of a height through a host's URL. Returns the first failure; the others mostly share its cause. */
+export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<BrokenPath | undefined> {
+  const { height } = plan;
   // A cache may have kept the status too.
   const own = host.local && (await reportAt(host.local.ownUrl, host.report.nodeKey));
   if ((own ?? host.report).height < height) return undefined;
-  for (const target of [...targets, undefined]) {
-    const request = (source: Source): Promise<Failure | undefined> =>
-      target ? download(source, target) : downloadHead(source);
-    const failure = await request({ url: host.url, height });
-    if (failure === undefined) continue;
-    const ownUrl = ownUrlOf(host);
-    const isReachable =
-      ownUrl && ownUrl !== host.url && (await reportAt(ownUrl, host.report.nodeKey));
-    const direct = isReachable
-      ? { url: ownUrl, failure: await request({ url: ownUrl, height }) }
-      : undefined;
-    return explain(host, { target, failure, direct, isDirect: ownUrl === host.url });
-  }
+  const failed = await firstFailure(host.url, plan);
+  if (failed !== undefined) return compare(host, { ...failed, height });
   const limit =
     ownUrlOf(host) === host.url ? undefined : await downloadBurst({ url: host.url, height });
   const why = `the proxy at ${host.url} refuses requests that follow one another quickly: ${limit?.detail}`;

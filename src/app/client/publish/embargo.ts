@@ -27,7 +27,7 @@ import {
   sealedTreeName,
   signUpdate,
 } from "../../../core/mirror/index.ts";
-import type { Trust } from "../../../core/proof/index.ts";
+import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import { call, embargoesEndpoint, type ListedEmbargo } from "../../shared/api/index.ts";
 import {
   ciphertextBytes,
@@ -189,9 +189,10 @@ export interface PublishedEmbargo extends Published {
 export async function publishEmbargoed(options: EmbargoOptions): Promise<PublishedEmbargo> {
   const { trust, plan, untilMs, signer } = options;
   await refuseSecretFiles(plan.changes, options.local, options);
-  await refuseFastClocks(trust);
+  const head = await newestState(trust, options.writers);
+  await refuseTimeAhead(trust, head);
   // A plan need not name a height, but the writers refuse an embargo that predates another.
-  const baseHeight = plan.baseHeight || (await newestHeight(trust, options.writers));
+  const baseHeight = plan.baseHeight || (head?.height ?? 0);
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
   const { release, removal, all, read } = planPlaintext(options, sealedTree);
   // The writers learn the size of the release only when it is due.
@@ -224,9 +225,8 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
   }
 }
 
-async function newestHeight(trust: Trust, servers: readonly string[]): Promise<number> {
-  const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
-  return (await newestHeadIfAny(client))?.height ?? 0;
+function newestState(trust: Trust, servers: readonly string[]): ReturnType<typeof newestHeadIfAny> {
+  return newestHeadIfAny(new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity }));
 }
 
 /**
@@ -321,12 +321,13 @@ export async function withdrawEmbargo(
   );
 }
 
-/** An embargo ends by the writers' clocks. Throws CLOCK_WRONG if it would end early by this machine's. */
-async function refuseFastClocks(trust: Trust): Promise<void> {
-  const aheadMs = (await readAgreedOffset(trust))?.fromMs ?? 0;
+/** An embargo ends by the network's time, which follows the writers' clocks. Throws CLOCK_WRONG if either is ahead. */
+async function refuseTimeAhead(trust: Trust, head: VerifiedHead | undefined): Promise<void> {
+  const certifiedMs = Math.max(head?.tsMs ?? 0, 1000 * (head?.leaseS ?? 0), trust.network.startMs);
+  const aheadMs = Math.max(certifiedMs - Date.now(), (await readAgreedOffset(trust))?.fromMs ?? 0);
   if (aheadMs > limits.clockAheadMs)
     throw new CodedError(
       "CLOCK_WRONG",
-      `the writers' clocks are ${Math.round(aheadMs / 1000)} s ahead of this machine's, so the embargo could end early; nothing was sent. Find the wrong clock with: smalti clock`,
+      `the network's time is ${Math.round(aheadMs / 1000)} s ahead of this machine's, so the embargo could end early; nothing was sent. Find the wrong clock with: smalti check`,
     );
 }

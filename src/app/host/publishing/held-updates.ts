@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Author, CodedError, type Digest, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
@@ -24,6 +25,9 @@ import type { Archive } from "../store/index.ts";
 import { withheldPath } from "./find-file.ts";
 import type { Witness } from "./witness.ts";
 
+/** How often a vote that waits for the clock is tried again, milliseconds. */
+const doubtPollMs = 500;
+
 interface HeldUpdatesDeps {
   readonly network: Network;
   readonly verifier: Verifier;
@@ -39,6 +43,8 @@ interface HeldUpdatesDeps {
   readonly state: () => MirrorState;
   /** Orders `held`, the availability vote that this writer has the whole update. */
   readonly submitHeld: (id: Digest) => void;
+  /** Whether the writer ignores a jump of its clock. */
+  readonly isTimeInDoubt?: () => boolean;
 }
 
 /** Fetches the content of accepted updates, so that this writer can order `held`, its availability vote. */
@@ -142,10 +148,16 @@ export class HeldUpdates {
       const isWitnessed =
         record.source === undefined || (await witness.verify(update, changes, isOver));
       if (!isWitnessed || !(await this.#mayVoteFor(record))) return;
+      await this.#untilTimeIsSure(isOver);
       // The update may have finished meanwhile, or another call may have been faster.
       if (this.#held.get(id) === voteId || isOver()) return;
       this.#held.set(id, voteId);
       submitHeld(voteId);
     });
+  }
+
+  /** If a jump of the clock turns out to be right, an update would be backdated, and could skip a waiting period. */
+  async #untilTimeIsSure(isOver: () => boolean): Promise<void> {
+    while (this.#deps.isTimeInDoubt?.() && !isOver()) await sleep(doubtPollMs);
   }
 }

@@ -25,7 +25,12 @@ import type { BlobStore, Splice } from "../../../io/ports/index.ts";
 import { Quota, runInSlices } from "../../shared/async/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
 import type { RepositoryGuard } from "../repository-guard/index.ts";
-import { budgetRefusal, publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
+import {
+  budgetRefusal,
+  publisherRefusal,
+  publishingRefusal,
+  type RefusingWriter,
+} from "./publisher-refusal.ts";
 import { receiveBlobs } from "./receive-blobs.ts";
 import {
   type AdmissionDeps,
@@ -388,8 +393,8 @@ export class UploadService {
     }
     // Meanwhile the update may have been finished, or the epoch may have ended: then the writer would drop it.
     if (this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
-    const { submitFault } = this.#writer;
-    if (submitFault !== undefined) return { ok: false, error: submitFault };
+    const refusal = publishingRefusal(this.#writer);
+    if (refusal !== undefined) return refusal;
     this.#writer.publish(upload.value.update);
     this.#open.delete(id);
     this.#forgetOrdered();
@@ -467,7 +472,10 @@ const embargoFaults: Partial<Record<OutcomeCode, readonly [code: string, detail:
   malformed: ["MALFORMED_EMBARGO", "the embargo is invalid, or ends more than a year from now"],
   busy: ["BUSY", "too many embargoes are pending; see: smalti embargo ls"],
   expired: ["OTHER_EPOCH", "the writers changed meanwhile; publish again"],
-  refused: ["NOT_PENDING", "no such embargo is pending; see: smalti embargo ls"],
+  refused: [
+    "NOT_PENDING",
+    "no such embargo is pending, or its end has passed by the network's time; see: smalti embargo ls, smalti clock",
+  ],
 };
 
 /** Returns the owner of partial blobs. Each belongs to one publisher, so no publisher depends on another's upload. */

@@ -9,6 +9,7 @@ import {
   releasedTreeName,
   stampBytes,
   stateKeys,
+  timeResets,
   type WalkItem,
   walkChanges,
 } from "../../../core/mirror/index.ts";
@@ -89,8 +90,12 @@ export class HistoryPruner {
     const below = Math.min(retained.from, ...opened);
     await this.#sweep(keySpaces.history, whenCurrent, this.#obsoleteChanges(below));
     const tsMs = Math.min(...states.map((other) => other.tsMs));
+    const height = Math.min(...states.map((other) => other.height));
+    // Order time may be reset during the sweep. The times from then on are needed, although they are earlier.
+    const hasReset = (): boolean =>
+      timeResets((key) => state.get(key)).some((one) => one.height > height);
     await this.#sweep(keySpaces.lastChange, whenCurrent, ([key, stamp]) =>
-      isLastChangeNeeded(stamp, tsMs) ? [] : [key],
+      isLastChangeNeeded(stamp, tsMs) || hasReset() ? [] : [key],
     );
   }
 

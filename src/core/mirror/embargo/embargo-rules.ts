@@ -58,7 +58,7 @@ export function embargoRefusal(
   const existing = findEmbargo(state, record.tree)?.[1];
   if (terms.sealed === undefined)
     return existing && mayChange(existing, state, terms) ? undefined : "refused";
-  if (existing !== undefined) return "refused";
+  if (existing !== undefined || isLongPast(terms, state)) return "refused";
   // The epoch has changed since the shares were dealt, so the current writers have none.
   if (terms.sealed.epoch !== configuration.epoch) return "expired";
   const { recipients } = terms.sealed;
@@ -66,6 +66,10 @@ export function embargoRefusal(
   if (recipients !== undefined && !areAnnounced(recipients, registry, "embargo")) return "expired";
   return isFull(record.publisher, state) ? "busy" : undefined;
 }
+
+/** Whether order time is ahead of the publisher's clock, so that the release would appear at once. */
+const isLongPast = ({ untilMs }: EmbargoTerms, at: RuleContext): boolean =>
+  hasRule("timeResets", at) && untilMs + limits.clockAheadMs < at.tsMs;
 
 /** Once an embargo is due, the writers reveal their shares, and no later time can stop that. */
 function mayChange(

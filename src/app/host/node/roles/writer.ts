@@ -137,6 +137,7 @@ export class Writer implements WriterRole, UploadWriter, SyncRole, Service {
       self,
       witness,
       state: () => this.state,
+      isTimeInDoubt: () => this.clockJumpMs > 0 && !this.#loop.isStopped,
       submitHeld: (id) => this.push({ type: "held", updates: [id] }),
     });
     this.#loop = new HostLoop({

@@ -21,7 +21,7 @@ export async function verifiedText(
   signed: SignedRelease,
   work: string,
 ): Promise<string> {
-  const fault = await gpgvFault(keyring, signed, work);
+  const fault = await gpgvFault(keyring, signed, { work, hoursMax: 1 });
   if (fault !== undefined)
     throw new SourceError(`gpgv with the keys in ${keyring}: ${fault}; nothing was imported`);
   if (signed.kind === "detached") return readFile(signed.file, "utf8");
@@ -37,11 +37,12 @@ export async function verifiedText(
 export async function gpgvFault(
   keyring: string,
   signed: SignedRelease,
-  work: string,
+  { work, hoursMax }: { readonly work: string; readonly hoursMax: number },
 ): Promise<string | undefined> {
   const keys = ["--keyring", await binaryKeyring(keyring, work)];
   const files = signed.kind === "inline" ? [signed.file] : [signed.signature, signed.file];
   const status = await run("gpgv", [...keys, "--status-fd", "1", ...files], {
+    hoursMax,
     allowedExitCodes: signatureExitCodes,
   });
   return findFault(status.toString());
