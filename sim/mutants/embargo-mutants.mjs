@@ -68,9 +68,23 @@ export const embargoMutants = [
   },
   {
     file: "app/host/embargo/share-keeper.js",
-    find: " && untilMs <= Date.now() + limits.clockAheadMs",
+    find: " && untilMs <= nowMs + limits.clockAheadMs",
     put: "",
     test: "app/embargo/share-keeper",
     says: "embargo: a writer reveals its share by order time alone",
+  },
+  {
+    file: "core/mirror/governance/time-reset.js",
+    find: 'embargo.phase === "due" && ',
+    put: "false && ",
+    test: "core/mirror/time-reset",
+    says: "embargo: it stays due after a reset of the time",
+  },
+  {
+    file: "core/mirror/embargo/embargo-rules.js",
+    find: " || isLongPast(terms, state)",
+    put: "",
+    test: "core/mirror/time-reset",
+    says: "embargo: a new one opens at once while order time is ahead",
   },
 ];

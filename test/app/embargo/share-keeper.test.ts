@@ -39,6 +39,7 @@ test("a writer reveals no share before its own clock agrees with order time", as
         notifier: { isClosed: false, pauseUntil: until },
         nodeKey: newKey(),
         keysDirectory,
+        clock: { nowMs: () => nowMs },
         log: console,
       };
       new ShareKeeper(deps as never).start(stop.signal);

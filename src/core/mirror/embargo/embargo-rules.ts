@@ -59,12 +59,17 @@ export function embargoRefusal(
   if (terms.sealed === undefined)
     return existing && mayChange(existing, state, terms) ? undefined : "refused";
   if (existing !== undefined || isLongPast(terms, state)) return "refused";
-  // The epoch has changed since the shares were dealt, so the current writers have none.
-  if (terms.sealed.epoch !== configuration.epoch) return "expired";
-  const { recipients } = terms.sealed;
-  const registry = { shareKeys: state.shareKeys, configuration };
-  if (recipients !== undefined && !areAnnounced(recipients, registry, "embargo")) return "expired";
+  if (!isDealtTo(terms.sealed, { shareKeys: state.shareKeys, configuration })) return "expired";
   return isFull(record.publisher, state) ? "busy" : undefined;
+}
+
+/** Whether the current writers have shares. They have none if the epoch has changed since those were dealt. */
+function isDealtTo(
+  { epoch, recipients }: NonNullable<EmbargoTerms["sealed"]>,
+  registry: Parameters<typeof areAnnounced>[1] & Pick<MirrorConfig, "configuration">,
+): boolean {
+  const isAnnounced = recipients === undefined || areAnnounced(recipients, registry, "embargo");
+  return epoch === registry.configuration.epoch && isAnnounced;
 }
 
 /** Whether order time is ahead of the publisher's clock, so that the release would appear at once. */
