@@ -42,7 +42,7 @@ test("time goes back with the first message, and not with an empty batch", () =>
 test("a path that changed in the future counts as changed at the reset, and changes later again", () => {
   const mirror = newMirror();
   const history = (): PathHistory => {
-    const store = new SimStateStore();
+    const store = new SimStateStore(() => undefined);
     store.write([...mirror.data]);
     return new PathHistory(store, "alpha");
   };
