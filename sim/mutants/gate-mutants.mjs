@@ -690,8 +690,8 @@ export const gateMutants = [
   },
   {
     file: "core/mirror/embargo/embargoes.js",
-    find: "{ ...this.#ledger.state, pending }",
-    put: "this.#ledger.state",
+    find: "{ ...this.#ledger.state, pending, acceptedMs }",
+    put: "{ ...this.#ledger.state, acceptedMs }",
     says: "a withdrawal succeeds in the commit that publishes its release",
     test: "core/mirror/embargo",
   },

@@ -6,7 +6,7 @@ import {
   type NetworkReport,
   staticHead,
 } from "../../app/client/check/index.ts";
-import { parseLink } from "../../app/client/links/index.ts";
+import { type LinkedMirror, parseLink } from "../../app/client/links/index.ts";
 import {
   type EpochTrust,
   formatAge,
@@ -63,7 +63,7 @@ interface CheckFlags extends CommonOptions {
 
 /** Checks a static mirror alone: its users need not reach the writers. */
 async function checkMirror(
-  url: string,
+  { mirror: url, names: [tree] }: LinkedMirror,
   { trust, client }: { readonly trust: EpochTrust; readonly client: MirrorClient },
 ): Promise<NetworkReport | undefined> {
   const mirror = await staticHead(trust, url);
@@ -71,7 +71,7 @@ async function checkMirror(
   const { lag, findings } = await checkStaticMirror(
     mirror,
     { trust, client, head: await internalsOf(client).heads.latest() },
-    { isVital: true },
+    { isVital: true, tree: tree?.startsWith("@") ? undefined : tree || undefined },
   );
   return { height: lag.height, silent: [], mirrors: [lag], findings: bySeverity(findings) };
 }
@@ -113,7 +113,7 @@ async function check(link: string | undefined, flags: CheckFlags, command: Comma
   const options = { ...flags, ...(linked && { linked }) };
   const session = await openClient(options, (known) => advanceTrust(known, options));
   const { trust } = session;
-  const ofMirror = linked && (await checkMirror(linked.mirror, session));
+  const ofMirror = linked && (await checkMirror(linked, session));
   if (ofMirror && command.getOptionValueSource("sample") === "cli")
     throw new CodedError(
       "USAGE",

@@ -72,7 +72,8 @@ export function staticCure({ kind, detail }: Failure): string {
     return "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules";
   if (kind === "transfer") return "see the error log of the web server";
   if (kind === "slow") return "raise the bandwidth limit of the web server";
-  if (kind === "address") return "correct the redirects of the web server";
+  if (kind === "address")
+    return "export with the public URL of that directory in --external, and correct the redirects of the web server";
   return `${exportAgain.replace("export", "export --checksum")}; purge a cache in front of it, and let it send files unchanged`;
 }
 

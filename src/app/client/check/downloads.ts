@@ -1,13 +1,16 @@
 // Requests things as users do, and says in what way a response is wrong.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { codeOf, encodePath, limits, messageOf } from "../../../core/base/index.ts";
+import { codeOf, encodePath, limits, messageOf, toHex } from "../../../core/base/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
 import { headEndpoint } from "../../shared/api/index.ts";
 import { oneLine } from "../../shared/health/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
 import { type File, type Target, wholeBytesMax } from "./survey.ts";
+
+type FileTarget = Extract<Target, { readonly file: File }>;
 
 /** What is wrong with a response. */
 export interface Failure {
@@ -30,6 +33,8 @@ export interface Source {
 
 /** A large file is read for this long, and must arrive at this rate. */
 const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
+/** Any other response must be complete within this time, milliseconds. */
+const otherBudgetMs = 15_000;
 const burstRequests = 20;
 const packumentBytesMax = 4 * 1024 * 1024;
 /** A host may be switching to a new height, or repairing a file. */
@@ -51,7 +56,7 @@ export async function download(source: Source, target: Target): Promise<Failure 
 export async function downloadBurst({ url }: Source): Promise<Failure | undefined> {
   for (let i = 0; i < burstRequests; i++) {
     const response = await getAsUser(`${url}/.smalti/checkpoint`, {
-      bytesMax: limits.noteBytesMax,
+      bytesMax: 0,
     }).catch(() => undefined);
     if (response === undefined) break;
     const failure = statusFailure(response);
@@ -64,7 +69,11 @@ export async function downloadBurst({ url }: Source): Promise<Failure | undefine
 export async function downloadHead({ url, height }: Source): Promise<Failure | undefined> {
   const bytesMax = limits.proofBytesMax;
   const request = async (): Promise<Failure | undefined> => {
-    const response = await getAsUser(url + headEndpoint.url({}), { bytesMax, keptBytes: bytesMax });
+    const response = await getAsUser(url + headEndpoint.url({}), {
+      bytesMax,
+      keptBytes: bytesMax,
+      budgetMs: otherBudgetMs,
+    });
     if (response.status !== 200) return statusFailure(response);
     const served = parseJsonObject(response.start.toString())?.["height"];
     return typeof served === "number" && served < height
@@ -92,10 +101,14 @@ async function attempt(source: Source, target: Target): Promise<Failure | undefi
   if (target.kind === "packument") return downloadPackage(source, target.path);
   const size = "file" in target ? target.file.size : packumentBytesMax;
   const isLarge = size > limits.packedBlobBytesMax && target.kind === "file";
-  const request = { bytesMax: Math.min(size, wholeBytesMax), ...(isLarge && large) };
+  const bytesMax = Math.min(size, wholeBytesMax);
+  const request = { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, ...(isLarge && large) };
   const response = await getAsUser(url, request);
   const height = Number(response.headers["smalti-height"] ?? Number.NaN);
-  const failure = "file" in target ? judge(response, target) : judgePage(response);
+  const failure =
+    "file" in target
+      ? judge(response, target)
+      : (judgePage(response) ?? judgeProject(response, target.path));
   return failure !== undefined && height < source.height && failure.kind !== "slow"
     ? { kind: "stale", detail: `the response is of height ${height}, not ${source.height}` }
     : failure;
@@ -104,39 +117,73 @@ async function attempt(source: Source, target: Target): Promise<Failure | undefi
 const judgePage = (response: UserResponse): Failure | undefined =>
   response.status === 200 ? undefined : statusFailure(response);
 
-function judge(
-  response: UserResponse,
-  { kind, file }: { readonly kind: "file" | "deleted"; readonly file: File },
-): Failure | undefined {
+/** The page of a Python project names its files, which begin with its name. */
+function judgeProject({ start }: UserResponse, path: string): Failure | undefined {
+  const [word = ""] = path.slice(path.lastIndexOf("/") + 1).split(/\W/);
+  return start.toString().toLowerCase().includes(word.toLowerCase()) ? undefined : otherPage;
+}
+
+const otherPage: Failure = { kind: "altered", detail: "it is another page" };
+
+function judge(response: UserResponse, target: FileTarget): Failure | undefined {
+  const { kind, file } = target;
   const isServed = response.status === 200 && response.digest === file.digest;
   if (kind === "file")
-    return isServed ? undefined : (judgePage(response) ?? judgeBody(response, file));
+    return isServed ? undefined : (judgePage(response) ?? judgeBody(response, target));
   return isServed && !/immutable/.test(response.headers["cache-control"] ?? "")
     ? { kind: "stale", detail: "it was deleted, and is still served" }
     : undefined;
 }
 
 /** Judges a body that is wrong, or was not read to its end. */
-function judgeBody({ digest, length, headers }: UserResponse, file: File): Failure | undefined {
+function judgeBody(
+  { digest, length, headers, start }: UserResponse,
+  { file, chunks }: FileTarget,
+): Failure | undefined {
   const stated = Number(headers["content-length"] ?? file.size);
-  if (digest !== undefined || length > file.size || stated !== file.size) {
+  if (
+    digest !== undefined ||
+    length > file.size ||
+    stated !== file.size ||
+    hasWrongChunk(start, chunks)
+  ) {
     const sizes =
       length === file.size ? "" : ` (${digest ? length : stated} instead of ${file.size})`;
     return { kind: "altered", detail: `its bytes are not the published ones${sizes}` };
   }
-  return length < Math.min(file.size, large.budgetMs * large.bytesPerMsMin)
+  return length < Math.min(file.size, large.budgetMs * large.bytesPerMsMin) ||
+    file.size <= limits.packedBlobBytesMax
     ? { kind: "slow", detail: `it arrives at ${Math.round(length / large.budgetMs)} kB/s` }
     : undefined;
+}
+
+function hasWrongChunk(start: Buffer, chunks: Uint8Array = new Uint8Array(0)): boolean {
+  const size = limits.blobChunkBytes;
+  const count = Math.min(chunks.length / 32, Math.floor(start.length / size));
+  return Array.from({ length: count }).some(
+    (_, i) =>
+      sha256(start.subarray(i * size, (i + 1) * size)) !==
+      toHex(chunks.subarray(32 * i, 32 * i + 32)),
+  );
 }
 
 /** Requests the page of a package as npm does, and then the tarball at the address that it names. */
 async function downloadPackage({ url }: Source, path: string): Promise<Failure | undefined> {
   const spelled = encodePath(path).replace(/\/(?:@|%40)([^/]+)\/([^/]+)$/, "/@$1%2f$2");
-  const request = { bytesMax: packumentBytesMax, keptBytes: packumentBytesMax };
+  const request = {
+    bytesMax: packumentBytesMax,
+    keptBytes: packumentBytesMax,
+    budgetMs: otherBudgetMs,
+  };
   const headers = { accept: "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8" };
   const page = await getAsUser(`${url}/${spelled}`, { ...request, headers });
   if (page.status !== 200) return statusFailure(page);
-  const [manifest] = Object.values(Object(parseLeniently(page.start.toString())["versions"]));
+  if (page.digest === undefined && page.length <= packumentBytesMax)
+    return { kind: "slow", detail: "it arrives too slowly" };
+  const { versions } = parseLeniently(page.start.toString());
+  if (versions === undefined && !page.start.toString("latin1", 0, 1).startsWith("{"))
+    return otherPage;
+  const [manifest] = Object.values(Object(versions));
   const tarball: unknown = Object(Object(manifest).dist).tarball;
   if (typeof tarball !== "string" || !tarball.includes(`/${path}/-/`)) return undefined;
   const base = tarball.slice(0, tarball.lastIndexOf(`/${path}/-/`));

@@ -1,127 +1,156 @@
 // Compares an index with the files beside it, as apt and dnf do when they download those.
 
 import { randomInt } from "node:crypto";
-import { promisify } from "node:util";
-import { gunzip } from "node:zlib";
-import { Digest } from "../../../core/base/index.ts";
-import { fieldOf, linesOf, type Stanza } from "../../shared/import/index.ts";
-import { fetchWhole } from "../verify/index.ts";
+import { isDigest } from "../../../core/base/index.ts";
+import { linesOf, type Stanza } from "../../shared/import/index.ts";
+import { unpack } from "../../shared/packages/index.ts";
 import { viewOfState } from "../view/index.ts";
+import { type Fault, type Index, readFile, rewriteCure } from "./index-file.ts";
 import { type Certified, entryAt, isBehindLink } from "./survey.ts";
 
-/** Bounds on the listed files that are looked up, and on a list of packages that is read. */
-const max = { indices: 200, packages: 50, packedBytes: 4e6, openBytes: 32e6 };
+/** Bounds on the listed files that are looked up, and on the part of a list of packages that is read. */
+const max = { lists: 400, packages: 50, textBytes: 8e6 };
 
-/** A path with the SHA-256 that an index states. */
+/** A file that an index names. Only a SHA-256 is compared. */
 interface Listed {
   readonly path: string;
-  readonly digest: string;
-}
-
-/** Why an index does not match the files. */
-interface ListFault {
-  readonly why: string;
-  /** Whether only some packages are missing, as after an import of a selection. */
-  readonly lacksSome?: boolean;
+  readonly digest: string | undefined;
 }
 
 type Presence = "right" | "absent" | "different";
+type Compared = Readonly<Record<Presence, readonly Listed[]>>;
 
 async function presenceOf(state: Certified, { path, digest }: Listed): Promise<Presence> {
   const entry = await entryAt(state, path);
   if (entry === undefined) return (await isBehindLink(state, path)) ? "right" : "absent";
-  return entry.kind !== "file" || entry.digest === digest.toLowerCase() ? "right" : "different";
+  const isSame = entry.kind !== "file" || !digest || entry.digest === digest.toLowerCase();
+  return isSame ? "right" : "different";
 }
 
-async function compare(
-  state: Certified,
-  listed: readonly Listed[],
-): Promise<Readonly<Record<Presence, readonly Listed[]>>> {
+async function compare(state: Certified, listed: readonly Listed[]): Promise<Compared> {
   const found = await Promise.all(listed.map((one) => presenceOf(state, one)));
   const where = (presence: Presence): readonly Listed[] =>
     listed.filter((_, i) => found[i] === presence);
   return { right: where("right"), absent: where("absent"), different: where("different") };
 }
 
-/** Returns why dnf could not use the files that a `repomd.xml` in a directory lists. */
-export async function repomdFault(
-  state: Certified,
-  { directory, text }: { readonly directory: string; readonly text: string },
-): Promise<ListFault | undefined> {
-  const root = directory.replace(/repodata$/, "");
-  const listed = text
-    .split("<data ")
-    .slice(1, max.indices)
-    .flatMap((part) => {
-      const [, digest] = /<checksum type="sha256">(\w{64})</.exec(part) ?? [];
-      const [, href] = /<location href="([\w./+-]+)"/.exec(part) ?? [];
-      return digest && href && part.startsWith('type="primary"')
-        ? { path: root + href, digest }
-        : [];
-    });
-  const { absent, different } = await compare(state, listed);
-  return describe(different[0], "has other content") ?? describe(absent[0], "is not published");
+/** Returns nothing for a name that leads elsewhere. */
+function listedAt(
+  directory: string,
+  name: string | undefined,
+  digest: string | undefined,
+): readonly Listed[] {
+  const path = name?.replace(/^(\.\/)+/, "") ?? "";
+  const isInside = /^[^/].{0,1000}$/.test(path) && !/(^|\/)\.{0,2}(\/|$)|:\//.test(path);
+  return isInside ? [{ path: `${directory}/${path}`, digest }] : [];
 }
 
-const describe = (listed: Listed | undefined, fault: string): ListFault | undefined =>
-  listed && { why: `it lists ${listed.path}, which ${fault}` };
+/** Returns why apt or dnf could not use the files that an index lists. */
+export async function* contentFaults(state: Certified, index: Index): AsyncGenerator<Fault> {
+  const lists = (index.release ? aptLists(index, index.release) : rpmLists(index)).slice(
+    0,
+    max.lists,
+  );
+  const next = rewriteCure(index);
+  if (lists.length === 0)
+    return yield { level: "refused", why: "it lists no packages with a SHA-256 or SHA-512", next };
+  const { right, absent, different } = await compare(state, lists);
+  const stemOf = ({ path }: Listed): string => path.replace(/\.\w{2,4}$/, "");
+  const stems = new Set(right.map(stemOf));
+  const lacking = absent.filter((one) => !stems.has(stemOf(one)));
+  const isTotal = right.length === 0 || index.release === undefined;
+  yield* mismatches({ different, absent: lacking }, index, { isTotal });
+  const main = right.filter(({ path }) => /(Packages|primary\.xml)(\.(gz|xz|zst))?$/.test(path));
+  const text = await readSome(state, main);
+  if (text !== undefined) yield* packageFaults(state, index, text);
+  else if (right.some(({ path }) => !path.includes("Sources")))
+    yield {
+      level: "unverified",
+      why: "its lists of packages are too large, or in an unknown format",
+      next: "install a package from it",
+    };
+}
 
-/** Returns why apt could not use the files that a suite lists. A mirror may have only some of them. */
-export async function suiteFault(
-  state: Certified,
-  { directory, release }: { readonly directory: string; readonly release: Stanza },
-): Promise<ListFault | undefined> {
-  const lines = linesOf(release, "SHA256");
-  if (lines.length === 0)
-    return fieldOf(release, "SHA512") ? undefined : { why: "it lists no index with a SHA-256" };
-  const listed = lines.flatMap((line) => {
+function aptLists({ directory }: Index, release: Stanza): readonly Listed[] {
+  const strong = linesOf(release, "SHA256");
+  return (strong.length > 0 ? strong : linesOf(release, "SHA512")).flatMap((line) => {
     const [digest = "", , name = ""] = line.split(/\s+/);
-    const isList = /^[\w./+-]*(Packages|Sources)(\.\w+)?$/.test(name) && !name.includes("..");
-    return isList ? { path: `${directory}/${name}`, digest } : [];
+    const isNeeded = /(^|\/)(Packages|Sources)(\.\w+)?$/.test(name);
+    return isNeeded ? listedAt(directory, name, digest.length === 64 ? digest : undefined) : [];
   });
-  const { right, absent, different } = await compare(state, listed.slice(0, max.indices));
-  if (different.length > 0) return describe(different[0], "has other content");
-  if (right.length === 0 && listed.length <= max.indices)
-    return describe(absent[0], "is not published");
-  const root = directory.slice(0, directory.lastIndexOf("/dists/"));
-  return packageFault(state, root, await readSomePackages(state, right));
 }
 
-/** Reads one of the lists of packages that is neither empty nor large. */
-async function readSomePackages(state: Certified, indices: readonly Listed[]): Promise<string> {
-  const readable = indices.filter(({ path }) => /Packages(\.gz)?$/.test(path));
-  const entries = await Promise.all(readable.map(({ path }) => entryAt(state, path)));
-  const files = entries.flatMap((entry) =>
-    entry?.kind === "file" && entry.size > 100 && entry.size < max.packedBytes ? entry : [],
-  );
-  const file = files[randomInt(files.length || 1)];
-  const bytes = file ? await fetchWhole(state.client, file) : Buffer.alloc(0);
-  const open = await promisify(gunzip)(bytes, { maxOutputLength: max.openBytes }).catch(
-    () => bytes,
-  );
-  return open.toString("latin1");
+function rpmLists({ root, text }: Index): readonly Listed[] {
+  return text.split(/<data\s/).flatMap((part) => {
+    const isNeeded = /^type="(primary|filelists)"/.test(part);
+    return isNeeded ? rpmEntry(root, part) : [];
+  });
 }
 
-async function packageFault(
-  state: Certified,
-  root: string,
-  text: string,
-): Promise<ListFault | undefined> {
-  const stanzas = text.split("\n\n");
-  const first = randomInt(Math.max(1, stanzas.length - max.packages));
-  const listed = stanzas.slice(first, first + max.packages).flatMap((stanza) => {
-    const [, name] = /^Filename: (?:\.\/)?(\w[\w./+~%:-]{0,500})$/m.exec(stanza) ?? [];
-    const [, digest] = /^SHA256: ([0-9a-f]{64})$/m.exec(stanza) ?? [];
-    return name && digest && !name.includes("..") ? { path: `${root}/${name}`, digest } : [];
-  });
+function rpmEntry(root: string, xml: string): readonly Listed[] {
+  const [, digest] = /<checksum [^>]{0,40}?type="sha256"[^>]{0,40}>(\w{64})</.exec(xml) ?? [];
+  return listedAt(root, /<location href="([^"&]+)"/.exec(xml)?.[1], digest);
+}
+
+/** A mirror of somebody else's archive may have only a selection of it. Such a mirror has no key of its own. */
+function* mismatches(
+  { different: [different], absent: [absent] }: Omit<Compared, "right">,
+  index: Index,
+  { isTotal }: { readonly isTotal: boolean },
+): Generator<Fault> {
+  const next = rewriteCure(index);
+  if (different)
+    yield { level: "refused", why: `it lists ${different.path}, which has other content`, next };
+  if (!absent) return;
+  const why = `it lists ${absent.path}, which is not published`;
+  if (isTotal || index.isManaged) yield { level: "refused", why, next };
+  else {
+    const isOwn = index.rule !== undefined || index.keys.length > 0 || index.signed === undefined;
+    yield {
+      level: isOwn ? "doubtful" : "unverified",
+      why,
+      next: `${next}; after an import of a selection, this is intended`,
+    };
+  }
+}
+
+/** Returns the beginning of a random list that has packages; `undefined` if none can be read. */
+async function readSome(state: Certified, lists: readonly Listed[]): Promise<string | undefined> {
+  const first = randomInt(lists.length || 1);
+  let text: string | undefined;
+  for (const { path } of [...lists.slice(first), ...lists.slice(0, first)].slice(0, max.packages)) {
+    const packed = await readFile(state, path);
+    text = (packed && (await unpackStart(path, packed).catch(() => undefined))) ?? text;
+    if (text) break;
+  }
+  return text;
+}
+
+async function unpackStart(path: string, packed: Buffer): Promise<string> {
+  let text = "";
+  for await (const piece of unpack(/\.(gz|xz|zst)$/.exec(path)?.[0] ?? "", packed)) {
+    text += Buffer.from(piece).toString();
+    if (text.length > max.textBytes) return text.slice(0, text.lastIndexOf("\n"));
+  }
+  return text;
+}
+
+async function* packageFaults(state: Certified, index: Index, text: string): AsyncGenerator<Fault> {
+  const { root, release } = index;
+  const parts = text.split(release ? "\n\n" : "<package ");
+  const first = randomInt(Math.max(1, parts.length - max.packages));
+  const aptEntry = (stanza: string): readonly Listed[] =>
+    listedAt(root, /^Filename: (.+)$/m.exec(stanza)?.[1], /^SHA256: (\w{64})$/m.exec(stanza)?.[1]);
+  const listed = parts
+    .slice(first, first + max.packages)
+    .flatMap((part) => (release ? aptEntry(part) : rpmEntry(root, part)));
   const { right, absent, different } = await compare(state, listed);
   const notices = await viewOfState(state.client, state.head).notices();
-  if (different.length > 0) return describe(different[0], "has other content");
-  for (const one of absent) {
-    if ((await notices.covering(one.path, Digest(one.digest))).length > 0) continue;
-    const top = one.path.slice(0, one.path.indexOf("/", root.length + 1));
-    const hasOthers = right.length > 0 || (await entryAt(state, top)) !== undefined;
-    return { why: `it lists ${one.path}, which is not published`, lacksSome: hasOthers };
-  }
-  return undefined;
+  const missing: Listed[] = [];
+  for (const one of absent)
+    if (!isDigest(one.digest) || (await notices.covering(one.path, one.digest)).length === 0)
+      missing.push(one);
+  const top = missing[0]?.path.slice(root.length + 1).split("/", 1)[0];
+  const isTotal = right.length === 0 && (await entryAt(state, `${root}/${top}`)) === undefined;
+  yield* mismatches({ different, absent: missing }, index, { isTotal });
 }

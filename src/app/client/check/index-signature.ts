@@ -3,35 +3,36 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fromHex } from "../../../core/base/index.ts";
+import { fromHex, shellQuote } from "../../../core/base/index.ts";
 import type { KeyRule } from "../../../core/mirror/index.ts";
 import { gpgvFault } from "../../shared/import/index.ts";
+import { signedPatterns } from "../../shared/repository-layout/index.ts";
 import { dearmour, isValidSignature, readSignatureFile } from "../../shared/signatures/index.ts";
-
-/** An index with its signature. */
-export interface SignedIndex {
-  /** `InRelease`, or a detached signature. */
-  readonly signature: Buffer;
-  /** What a detached signature covers. */
-  readonly text: Buffer | undefined;
-}
+import {
+  type Fault,
+  type Index,
+  type KeyFile,
+  plain,
+  type SignedIndex,
+  signAgain,
+} from "./index-file.ts";
 
 const gpgvSecondsMax = 10;
 
 /** Whether a key file, with or without armour, contains the key of a signing rule. */
-export function containsKey(keyFile: Buffer, { key }: KeyRule): boolean {
+function containsKey(keyFile: Buffer, { key }: KeyRule): boolean {
   const decoded = Buffer.from(dearmour(keyFile.toString("latin1"), "PUBLIC KEY BLOCK"));
   return [decoded, keyFile].some((bytes) => bytes.includes(Buffer.from(fromHex(key))));
 }
 
 /** Whether the key of a signing rule has signed an index. */
-export function isSignedByWriters({ signature, text }: SignedIndex, { key }: KeyRule): boolean {
+function isSignedByWriters({ signature, text }: SignedIndex, { key }: KeyRule): boolean {
   const file = readSignatureFile(signature);
   return file !== undefined && isValidSignature(file, text, key);
 }
 
 /** Returns why gpgv refuses an index with a key file. Throws if gpgv is not installed. */
-export async function whyGpgvRefuses(
+async function whyGpgvRefuses(
   { signature, text }: SignedIndex,
   keyFile: Buffer,
 ): Promise<string | undefined> {
@@ -54,4 +55,81 @@ export async function whyGpgvRefuses(
   } finally {
     await rm(work, { recursive: true, force: true });
   }
+}
+
+/** Returns why the signature of an index does not satisfy the users of its published key. */
+export async function signatureFault(index: Index): Promise<Fault | undefined> {
+  const { signed, rule, release, isManaged, keys } = index;
+  if (signed === undefined) return release || isManaged ? unsignedFault(index) : undefined;
+  const signer = rule && isSignedByWriters(signed, rule) ? rule : undefined;
+  if (keys.length === 0) return signer ? undefined : keylessFault(index);
+  const faults: (Omit<Fault, "level"> | undefined)[] = [];
+  for (const key of keys)
+    faults.push(
+      await (signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index)),
+    );
+  return faultOfKeys(faults, isManaged);
+}
+
+/** Every key file of a managed repository must work. Elsewhere, some may be keys for something else. */
+function faultOfKeys(
+  faults: readonly (Omit<Fault, "level"> | undefined)[],
+  isManaged: boolean,
+): Fault | undefined {
+  const fault = faults.find(Boolean);
+  if (fault === undefined) return undefined;
+  if (isManaged) return { ...fault, level: "refused" };
+  return faults.every(Boolean) ? { ...fault, level: "doubtful" } : undefined;
+}
+
+function keylessFault({ rule, root }: Index): Fault {
+  return rule
+    ? {
+        level: "refused",
+        why: `the key ${rule.name} should sign it, and has not`,
+        next: "see: smalti key ls",
+      }
+    : {
+        level: "unverified",
+        why: "no key is published beside it, so its signature was not verified",
+        next: `to have it verified, publish the key as ${plain(root)}/key.asc`,
+      };
+}
+
+async function writersKeyFault(
+  signed: SignedIndex,
+  { path, bytes }: KeyFile,
+  signer: KeyRule,
+): Promise<Omit<Fault, "level"> | undefined> {
+  if (containsKey(bytes, signer)) return undefined;
+  if (signer.rule.keepsSignatures && (await whyGpgvRefuses(signed, bytes)) === undefined)
+    return undefined;
+  return {
+    why: `the key ${signer.name} has signed it, but ${path} has another key`,
+    next: `save the output of smalti key show ${signer.name}, publish it as ${plain(path)}, and tell the users; or sign with the earlier key again: smalti key sign --help`,
+  };
+}
+
+async function ownKeyFault(
+  signed: SignedIndex,
+  { path, bytes }: KeyFile,
+  index: Index,
+): Promise<Omit<Fault, "level"> | undefined> {
+  const why = await whyGpgvRefuses(signed, bytes);
+  if (why === undefined) return undefined;
+  return {
+    why: `the key ${path} does not verify it: ${why}`,
+    next: `if the key has expired, extend it; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
+  };
+}
+
+function unsignedFault({ root, rule }: Index): Fault {
+  const patterns = signedPatterns(plain(root)).map(shellQuote).join(" ");
+  return {
+    why: "it is not signed",
+    next: rule
+      ? `cure the findings about the key ${rule.name}; see: smalti key ls`
+      : `let the writers sign it; if smalti key ls shows no key: smalti key create archive; then: smalti key sign archive ${patterns}`,
+    level: "doubtful",
+  };
 }

@@ -12,9 +12,9 @@ import { getAsUser } from "../audit/index.ts";
 import { probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
-import { download } from "./downloads.ts";
+import { download, type Failure, type Source } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
-import { type Certified, isCurrent, survey } from "./survey.ts";
+import { type Certified, isCurrent, survey, type Target } from "./survey.ts";
 
 /** An exporter may take this long for an update, and verifying clients refuse a state of this age; seconds. */
 const agesS = { grace: 30, stale: 86_400 };
@@ -74,7 +74,7 @@ export async function explainUnknownUrl(
 export async function checkStaticMirror(
   mirror: StaticMirror,
   newest: Certified & { readonly trust: EpochTrust },
-  { isVital }: { readonly isVital: boolean },
+  { isVital, tree }: { readonly isVital: boolean; readonly tree?: string | undefined },
 ): Promise<{ readonly lag: MirrorLag; readonly findings: readonly HealthFinding[] }> {
   const { url, head } = mirror;
   const lag = await measureLag(mirror, newest);
@@ -82,22 +82,40 @@ export async function checkStaticMirror(
   const servers = [...new Set([url, ...newest.client.servers])];
   const own = { client: new MirrorClient({ trust: newest.trust, servers, marks: "none" }), head };
   const code = isVital ? "downloads-fail" : "url-faulty";
+  if (tree !== undefined && !mirror.trees.includes(tree)) {
+    const next = "check the link, or run smalti export with that tree in --tree";
+    const absent = conclusion(code, `${url} does not export the tree ${tree}`, next, url);
+    return { lag, findings: [...lagFindings(lag, code), absent] };
+  }
   const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
-    const { targets, indexDirectories } = await survey(own, mirror.trees);
-    // An exporter keeps deleted files for a while, and a web server has no pages for npm.
-    for (const target of targets.filter(({ kind }) => kind === "file")) {
-      const failure = await download({ url, height: head.height }, target);
+    const { targets, indexDirectories } = await survey(own, tree ? [tree] : mirror.trees);
+    for (const target of targets) {
+      const failure = await downloadExported({ url, height: head.height }, target);
       // An exporter writes the files of a state before its proof.
       if (failure === undefined || !(await isCurrent(await latest(newest), target))) continue;
-      const why = `users cannot download ${url}/${oneLine(target.path, 300)}: ${failure.detail}`;
-      return [
-        conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url),
-      ];
+      return [downloadFinding(url, target, failure, code)];
     }
     return isVital ? indexFindings({ ...own, trust: newest.trust }, indexDirectories) : [];
   };
   const findings = [...lagFindings(lag, code), ...(await probed(url, tryDownloads))];
   return { lag, findings };
+}
+
+function downloadFinding(
+  url: string,
+  { path }: Target,
+  failure: Failure,
+  code: "downloads-fail" | "url-faulty",
+): HealthFinding {
+  const why = `users cannot download ${url}/${oneLine(path, 300)}: ${failure.detail}`;
+  return conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url);
+}
+
+/** An exporter keeps deleted files for a while, and writes pages for npm only with `--external`. */
+async function downloadExported(source: Source, target: Target): Promise<Failure | undefined> {
+  if (target.kind === "deleted" || target.kind === "directory") return undefined;
+  const failure = await download(source, target);
+  return target.kind === "file" || failure?.kind === "address" ? failure : undefined;
 }
 
 async function latest({ client }: Certified): Promise<Certified> {

@@ -20,7 +20,13 @@ export type File = Extract<Leaf, { kind: "file" }>;
 /** Something that users request. The path begins with the tree. */
 export type Target =
   /** `deleted`: the file that the path had until recently. */
-  | { readonly kind: "file" | "deleted"; readonly path: string; readonly file: File }
+  | {
+      readonly kind: "file" | "deleted";
+      readonly path: string;
+      readonly file: File;
+      /** The digests of its chunks, which verify a download that is not read to its end. */
+      readonly chunks?: Uint8Array | undefined;
+    }
   /** A directory, requested without its final slash; or the page of an npm package. */
   | { readonly kind: "directory" | "packument"; readonly path: string };
 
@@ -77,9 +83,15 @@ class OneOfEach<T> {
   /** Bound: `countsMax.kinds`. */
   readonly #kinds = new Map<string, { readonly seen: number; readonly item: T }>();
 
+  #refused = 0;
+
   offer(kind: string, item: T): void {
     const { seen = 0, item: kept = item } = this.#kinds.get(kind) ?? {};
-    if (seen === 0 && this.#kinds.size === countsMax.kinds) return;
+    if (seen === 0 && this.#kinds.size === countsMax.kinds) {
+      // Later kinds must have their chance too.
+      if (randomInt(++this.#refused + countsMax.kinds) >= countsMax.kinds) return;
+      this.#kinds.delete([...this.#kinds.keys()][randomInt(countsMax.kinds)] ?? "");
+    }
     this.#kinds.set(kind, { seen: seen + 1, item: randomInt(seen + 1) === 0 ? item : kept });
   }
 
@@ -110,6 +122,16 @@ function pageOf(path: string): Target | undefined {
   return name === undefined ? undefined : { kind: "packument", path: name };
 }
 
+/** The directories that an entry suggests for indices: `dists`, `repodata`, or that of a flat repository. */
+function placesOfIndices(path: string, { kind }: Entry): readonly string[] {
+  if (kind !== "directory")
+    return /\/(In)?Release$/.test(path) && !path.includes("/dists/")
+      ? [path.replace(/\/\w+$/, "")]
+      : [];
+  if (!path.includes("/")) return [`${path}/dists`, `${path}/repodata`];
+  return /\/(dists|repodata)$/.test(path) ? [path] : [];
+}
+
 /** Surveys a random part of the trees, whose size does not depend on theirs. Files that are taken down are left out. */
 export async function survey(
   state: Certified,
@@ -117,6 +139,9 @@ export async function survey(
 ): Promise<Survey> {
   const [small, large, pages] = [1, 2, 3].map(() => new OneOfEach<Target>());
   const metadata = new Set<string>();
+  const counts = new Map<string, number>();
+  const count = (tree: string): number =>
+    counts.set(tree, (counts.get(tree) ?? 0) + 1).get(tree) ?? 0;
   const isChosen = (path: string): boolean => {
     const [tree = ""] = path.split("/");
     return isPlainTreeName(tree) && tree !== noticesTree && (trees?.includes(tree) ?? true);
@@ -130,10 +155,10 @@ export async function survey(
   };
   const onEntry = (path: string, entry: Entry): void => {
     if (!isChosen(path)) return;
-    if (entry.kind === "file") return onFile(path, entry);
-    if (entry.kind !== "directory" || metadata.size > 4 * countsMax.indices) return;
-    if (!path.includes("/")) metadata.add(`${path}/dists`).add(`${path}/repodata`);
-    if (/\/(dists|repodata)$/.test(path)) metadata.add(path);
+    if (entry.kind === "file") onFile(path, entry);
+    const [tree = ""] = path.split("/", 1);
+    for (const place of placesOfIndices(path, entry))
+      if (!metadata.has(place) && count(tree) <= countsMax.indices) metadata.add(place);
   };
   await sampleFiles(state.client, state.head.trees, { count: 0, width, trees, onEntry });
   const indexDirectories = await findIndexDirectories(state, metadata);
@@ -149,24 +174,49 @@ export async function survey(
       !("file" in target) ||
       (await notices.covering(target.path, target.file.digest)).length === 0
     )
-      targets.push(target);
+      targets.push(await withChunks(state, target));
   return { targets, indexDirectories };
 }
 
+async function withChunks({ client }: Certified, target: Target): Promise<Target> {
+  if (target.kind !== "file" || target.file.size <= limits.blobChunkBytes) return target;
+  const { chunks } = target.file;
+  // The publisher may have stated no chunk list, or a false one.
+  return {
+    ...target,
+    chunks: chunks && (await client.chunkList({ ...target.file, chunks }).catch(() => undefined)),
+  };
+}
+
+/** Returns a random choice, in which each repository has a suite before any has two. */
 async function findIndexDirectories(
   state: Certified,
   candidates: Iterable<string>,
 ): Promise<readonly string[]> {
-  const found = [...candidates].map(async (path) => {
+  const suitesIn = async (path: string): Promise<readonly string[]> => {
     const entry = await entryAt(state, path);
-    if (entry?.kind !== "directory" || entry.count > width) return [];
-    if (path.endsWith("/repodata")) return [path];
-    const suites = await state.client.list(entry.root);
+    if (entry?.kind !== "directory") return [];
+    if (!path.endsWith("/dists")) return [path];
+    const suites = entry.count > width ? [] : await state.client.list(entry.root);
     return suites.flatMap(({ name, entry: { kind } }) =>
       kind === "directory" ? `${path}/${name}` : [],
     );
-  });
-  return (await Promise.all(found)).flat().slice(0, countsMax.indices);
+  };
+  const shuffled = <T>(items: readonly T[]): readonly T[] =>
+    items
+      .map((item) => ({ item, key: Math.random() }))
+      .sort((a, b) => a.key - b.key)
+      .map(({ item }) => item);
+  const groups = await Promise.all(
+    shuffled([...candidates])
+      .slice(0, width)
+      .map(suitesIn),
+  );
+  return groups
+    .flatMap((group) => shuffled(group).map((path, rank) => ({ path, rank })))
+    .sort((a, b) => a.rank - b.rank)
+    .slice(0, countsMax.indices)
+    .map(({ path }) => path);
 }
 
 async function indexTargets(

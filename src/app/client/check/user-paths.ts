@@ -45,6 +45,9 @@ function ownUrlOf({ url, report, local }: PublicHost): string | undefined {
   return local?.ownUrl ?? (port ? `http://${new URL(url).hostname}:${port}` : undefined);
 }
 
+/** No download from a host is begun after this time, milliseconds. */
+const hostMs = 60_000;
+
 /** What to download. */
 interface Plan {
   readonly targets: readonly Target[];
@@ -61,7 +64,13 @@ async function firstFailure(
   { targets, height, isCurrent }: Plan,
 ): Promise<Pick<Comparison, "target" | "failure"> | undefined> {
   let withheld = 0;
+  const endMs = performance.now() + hostMs;
   for (const target of [...targets, undefined]) {
+    if (performance.now() > endMs)
+      return {
+        target,
+        failure: { kind: "slow", detail: "the downloads before it took over a minute" },
+      };
     const failure = await request({ url, height }, target);
     if (failure === undefined || (target && !(await isCurrent(target)))) continue;
     // An operator may withhold some files.

@@ -82,7 +82,8 @@ export function readTarball({ file, size }: PackageFile, wanted: RegExp): Promis
   return readTar(gunzip(createReadStream(file)), wanted, new ReadBudget(size));
 }
 
-async function* unpack(extension: string, packed: Buffer): AsyncGenerator<Uint8Array> {
+/** Decompresses by the extension of a file name: none, `.gz`, `.xz` or `.zst`. */
+export async function* unpack(extension: string, packed: Buffer): AsyncGenerator<Uint8Array> {
   if (extension === "") return yield packed;
   if (extension === ".gz") return yield* gunzip(Readable.from([packed]));
   if (extension === ".xz") {

@@ -15,6 +15,7 @@ export {
   withSettings,
 } from "./apt-release.ts";
 export { relocateStanza } from "./apt-stanza.ts";
+export { unpack } from "./archives.ts";
 export type { Catalog, CatalogRow } from "./catalog.ts";
 export { catalogInChild } from "./catalog-in-child.ts";
 export { type Control, parseControl } from "./deb-control.ts";

@@ -48,7 +48,10 @@ export function embargoTerms({ embargo }: UpdateRecord): EmbargoTerms | undefine
  */
 export function embargoRefusal(
   record: UpdateRecord,
-  state: Pick<MirrorState, "embargoes" | "tsMs" | "protocol" | "shareKeys" | "pending">,
+  state: Pick<MirrorState, "embargoes" | "tsMs" | "protocol" | "shareKeys" | "pending"> & {
+    /** When the update was ordered, if that was earlier. */
+    readonly acceptedMs?: number | undefined;
+  },
   { configuration }: Pick<MirrorConfig, "configuration">,
 ): OutcomeCode | undefined {
   if (record.embargo === undefined) return undefined;
@@ -73,8 +76,11 @@ function isDealtTo(
 }
 
 /** Whether order time is ahead of the publisher's clock, so that the release would appear at once. */
-const isLongPast = ({ untilMs }: EmbargoTerms, at: RuleContext): boolean =>
-  hasRule("timeResets", at) && untilMs + limits.clockAheadMs < at.tsMs;
+const isLongPast = (
+  { untilMs }: EmbargoTerms,
+  at: RuleContext & { readonly acceptedMs?: number | undefined },
+): boolean =>
+  hasRule("timeResets", at) && untilMs + limits.clockAheadMs < (at.acceptedMs ?? at.tsMs);
 
 /** Once an embargo is due, the writers reveal their shares, and no later time can stop that. */
 function mayChange(

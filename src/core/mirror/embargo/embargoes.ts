@@ -81,12 +81,19 @@ export class Embargoes {
    * updates from before the batch, so the caller passes the current ones.
    */
   *refusal(
-    { record }: SignedUpdate,
+    { id, record }: SignedUpdate,
     pending: MirrorState["pending"],
   ): Steps<OutcomeCode | undefined> {
     if (record.embargo === undefined || isReleased(record)) return undefined;
     yield shareWork * this.#config.configuration.members.length;
-    const refusal = embargoRefusal(record, { ...this.#ledger.state, pending }, this.#config);
+    const waiting = pending.get(id);
+    // The last builder's approval moves `acceptedMs`, and may rightly come after the embargo's end.
+    const acceptedMs = waiting && waiting.approvedBy.size > 1 ? 0 : waiting?.acceptedMs;
+    const refusal = embargoRefusal(
+      record,
+      { ...this.#ledger.state, pending, acceptedMs },
+      this.#config,
+    );
     return refusal ?? (isDealingValid(record, this.#config) ? undefined : "malformed");
   }
 

@@ -1,0 +1,139 @@
+// The signed index of a repository, and what can be wrong with it.
+
+import { isCovered, type KeyRule } from "../../../core/mirror/index.ts";
+import { type Stanza, stanzasOf, unverifiedText } from "../../shared/import/index.ts";
+import { gpgKeyPath, keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
+import { fetchWhole } from "../verify/index.ts";
+import { type Certified, entryAt } from "./survey.ts";
+
+const fileBytesMax = 16 * 1024 * 1024;
+/** Bounds on the entries of a directory in which keys are looked for, and on the keys. */
+const max = { entries: 4096, keys: 8, keyBytes: 1024 * 1024 };
+
+/** A `Release` or a `repomd.xml`. */
+export interface Index {
+  readonly directory: string;
+  /** `TREE[/DIR]` of the repository. */
+  readonly root: string;
+  readonly path: string;
+  readonly text: string;
+  /** `undefined` for dnf. */
+  readonly release: Stanza | undefined;
+  readonly signed: SignedIndex | undefined;
+  /** Whether smalti writes it. */
+  readonly isManaged: boolean;
+  /** The rule by which the writers sign it. */
+  readonly rule: KeyRule | undefined;
+  /** The keys that are published beside it. For a repository of another tool, they are guessed from their names. */
+  readonly keys: readonly KeyFile[];
+}
+
+export interface SignedIndex {
+  /** `InRelease`, or a detached signature. */
+  readonly signature: Buffer;
+  /** What a detached signature covers. */
+  readonly text: Buffer | undefined;
+}
+
+export interface KeyFile {
+  readonly path: string;
+  readonly bytes: Buffer;
+}
+
+/** A probe that has not passed. */
+export interface Fault {
+  /** `doubtful`: only some users are affected, or it rests on a guess. `unverified`: nothing is known. */
+  readonly level: "refused" | "doubtful" | "unverified";
+  readonly why: string;
+  readonly next: string;
+}
+
+/** A publisher chooses the names of files, and must not write the advice. */
+export const plain = (path: string): string => (/^[\w./+@~-]{1,200}$/.test(path) ? path : "PATH");
+
+/** How to have an index written again. */
+export function rewriteCure({ root, isManaged }: Index): string {
+  return isManaged
+    ? `undo the update that changed it; find that with: smalti log ${plain(root.replace(/\/.*/s, ""))}; then: smalti rollback --help`
+    : `let the tool that writes ${plain(root)} generate and sign its indices again, and publish the whole directory; if it is imported, run the import again`;
+}
+
+/** How to have an index signed again by its publisher. */
+export const signAgain = (index: Index): string =>
+  index.isManaged
+    ? `sign again: smalti repo set ${plain(index.root)} --gpg-key KEY`
+    : rewriteCure(index);
+
+/** Returns `undefined` for a file that is absent, or larger than `bytesMax`. */
+export async function readFile(
+  state: Certified,
+  path: string,
+  bytesMax: number = fileBytesMax,
+): Promise<Buffer | undefined> {
+  const entry = await entryAt(state, path);
+  return entry?.kind === "file" && entry.size <= bytesMax
+    ? fetchWhole(state.client, entry)
+    : undefined;
+}
+
+/** Returns `undefined` if the directory has no index, or only some other text under that name. */
+export async function readIndex(
+  state: Certified,
+  directory: string,
+  rules: readonly KeyRule[],
+): Promise<Index | undefined> {
+  const isRpm = /(?<!\/dists)\/repodata$/.test(directory);
+  const [path, suffix] = isRpm
+    ? [`${directory}/repomd.xml`, "asc"]
+    : [`${directory}/Release`, "gpg"];
+  const names = [path, `${path}.${suffix}`, `${directory}/InRelease`];
+  const [unsigned, detached, inline] = await Promise.all(
+    names.map((name) => readFile(state, name)),
+  );
+  const text = inline ? unverifiedText(inline.toString()) : (unsigned?.toString() ?? "");
+  const signature = inline ?? detached;
+  if (!signature && !/<repomd|^(SHA\d+|MD5Sum):/m.test(text)) return undefined;
+  const root = directory.replace(/\/dists\/[^/]+$|\/repodata$/, "");
+  const [tree, ...inTree] = path.split("/");
+  const rule = rules.find(
+    ({ rule: one }) =>
+      one.tree === tree && one.form === "openpgp" && isCovered(one, inTree.join("/")),
+  );
+  const isManaged = (await entryAt(state, `${root}/${markerDirectory}`)) !== undefined;
+  return {
+    directory,
+    root,
+    path,
+    text,
+    release: isRpm ? undefined : firstStanza(text),
+    signed: signature && { signature, text: inline ? undefined : unsigned },
+    isManaged,
+    rule,
+    keys: await readKeys(state, { root, directory, rule, isManaged }),
+  };
+}
+
+const firstStanza = (text: string): Stanza => stanzasOf(text).next().value ?? new Map();
+
+/** Hosts serve the writers' current key beside an index that has none, so that one needs no check. */
+async function readKeys(
+  state: Certified,
+  { root, directory, rule, isManaged }: Pick<Index, "root" | "directory" | "rule" | "isManaged">,
+): Promise<readonly KeyFile[]> {
+  const places = [...new Set([directory, root])];
+  const guess = async (place: string): Promise<readonly string[]> => {
+    const entry = await entryAt(state, place);
+    const isListable = entry?.kind === "directory" && entry.count <= max.entries;
+    return (isListable ? await state.client.list(entry.root) : [])
+      .filter(({ name }) => /(?<!Release|\.xml)\.(asc|gpg|pgp)$|\.(key|pub)$|GPG-KEY/i.test(name))
+      .map(({ name }) => `${place}/${name}`);
+  };
+  const paths = isManaged
+    ? [
+        ...places.map((place) => `${place}/${keyFileName}`),
+        ...(rule ? [] : [`${root}/${gpgKeyPath}`]),
+      ]
+    : (await Promise.all(places.map(guess))).flat().slice(0, max.keys);
+  const files = await Promise.all(paths.map((path) => readFile(state, path, max.keyBytes)));
+  return files.flatMap((bytes, i) => (bytes ? { path: paths[i] ?? "", bytes } : []));
+}
