@@ -373,6 +373,20 @@ const stories: readonly Story[] = [
     ],
   },
   {
+    says: "a threshold key and a message log outlive resets of the time",
+    tier: "ci",
+    consensus: "dag",
+    steps: [
+      "the writers make a key",
+      "append by another run",
+      { name: "all clocks jump ahead, and administrators reset the time", seed: 1 },
+      "append by another run",
+      { name: "all clocks jump ahead, and administrators reset the time", seed: 2 },
+      { name: "all clocks jump ahead, and administrators reset the time", seed: 3 },
+      "the writers sign a file",
+    ],
+  },
+  {
     says: "an embargo and a threshold key outlive an upgrade of the protocol",
     tier: "ci",
     consensus: "dag",
