@@ -27,12 +27,9 @@ const noJson = (why: string, isIdle: Rule["isIdle"] = () => true): Rule => ({
 });
 
 const filters = ["--exclude", "--include", "--exclude-from"];
-const deletes = ["--delete", "--delete-excluded"];
 
 /** By command. `test/cli/every-option.test.ts` finds the options that lack a rule. */
 const rules: Readonly<Record<string, readonly Rule[]>> = {
-  get: [needs(deletes, "--max-delete")],
-  publish: [needs(deletes, "--max-delete")],
   import: [needs(["--observers"], "--timeout")],
   audit: [notWith("--full", "--sample")],
   simulate: [
@@ -47,7 +44,6 @@ const rules: Readonly<Record<string, readonly Rule[]>> = {
     },
   ],
   cat: [noJson("here: the command prints the file")],
-  cp: [needs(["--delete"], "--max-delete")],
   verify: [
     notWith("--receipt", "--height", "--max-age", "--strict", ...filters),
     needs(["--exclude", "--exclude-from"], "--include"),
@@ -56,9 +52,14 @@ const rules: Readonly<Record<string, readonly Rule[]>> = {
   init: [
     needs(["--join"], "--label"),
     {
+      options: ["--role"],
+      isIdle: (has, { role }) => role !== "writer" && has("--join"),
+      why: "takes only writer with --join",
+    },
+    {
       options: ["--net", "--net-external"],
-      isIdle: (_, { role }) => role !== "writer",
-      why: "needs --role writer",
+      isIdle: (has, { role }) => role !== "writer" && !has("--join"),
+      why: "needs --role writer or --join",
     },
   ],
   fsck: [needs(["--repair"], "--from")],

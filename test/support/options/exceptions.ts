@@ -79,3 +79,7 @@ export const notShown: Readonly<Record<string, readonly string[]>> = {
   "log append": ["--sequence", "--allow-private-keys"],
   "ref set": ["--allow-private-keys"],
 };
+
+/** A run that deletes nothing keeps a limit on deletions. Scripts for earlier releases pass it so. */
+export const isLimitKept = (line: string, flag: string): boolean =>
+  flag === "--max-delete" && /^(get|publish|cp) /.test(line) && !line.includes("--delete");
