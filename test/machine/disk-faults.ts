@@ -90,7 +90,7 @@ function throwIfFailing(name: string, args: readonly unknown[]): void {
 /** Every disk has a terabyte, so that no walk depends on the real one. */
 function statfs(path: string): object {
   const isFull = [...fullDirectories].some((directory) => path.startsWith(directory));
-  return { bsize: 4096, blocks: 2 ** 28, bavail: isFull ? 0 : 2 ** 27 };
+  return { bsize: 4096, blocks: 2 ** 28, bavail: isFull ? 0 : 2 ** 27, files: 0, ffree: 0 };
 }
 
 /** Routes the synchronous calls of `node:fs`, on which all others of the machine rest, through the faults. */

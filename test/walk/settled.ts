@@ -81,6 +81,9 @@ function mayBeWithheld(model: Model, problem: string): boolean {
   );
 }
 
+/** Some steps publish a `Release` or an `InRelease` of one line, which apt would refuse. */
+const stubIndex = /^apt refuses [^/]+\/((twice|dated)\/)?Release: /;
+
 /** `smalti check` reports the problems of the model and no others, and succeeds exactly if there are none. */
 export function assertVerdict(world: World): Promise<void> {
   const to = ["--genesis", world.net.genesisFile, "--from", ...world.writers];
@@ -94,6 +97,7 @@ export function assertVerdict(world: World): Promise<void> {
     const isCertain = (text: string): boolean =>
       !possible.some((one) => text.startsWith(one)) &&
       !mayBeWithheld(world.model, text) &&
+      !stubIndex.test(text) &&
       !(mayBeExposed && text.includes("may be exposed: a complaint"));
     const expected = expectedProblems(world.model).filter(isCertain);
     const problems = [...stdout.matchAll(/^problem: (.*)/gm)].map(([, text = ""]) => text);

@@ -17,7 +17,12 @@ export function smallDisk(t: TestContext, directory: string, totalBytes: number)
   const real = fs.statfsSync;
   const mock = t.mock.method(fs, "statfsSync", (path: string) =>
     path.startsWith(directory)
-      ? { bsize: 1, blocks: totalBytes, bavail: disk.totalBytes - usedBytes(directory) }
+      ? {
+          ...real(path),
+          bsize: 1,
+          blocks: totalBytes,
+          bavail: disk.totalBytes - usedBytes(directory),
+        }
       : real(path),
   );
   syncBuiltinESMExports();
