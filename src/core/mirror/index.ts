@@ -268,10 +268,12 @@ export {
   isSealedTreeName,
   isStagingTreeName,
   isTreeName,
+  linkHopsMax,
   nameFault,
   parsePath,
   parseTreePath,
   releasedTreeName,
+  resolveLinkTarget,
   sealedTreeName,
   stagingTreeName,
 } from "./tree/path.ts";

@@ -52,12 +52,15 @@ export async function sampleFiles(
     width,
     trees,
     onEntry,
+    isSkipped,
   }: {
     readonly count: number;
     readonly width: number;
     readonly trees?: readonly string[] | undefined;
     /** Called for every entry that the search meets. */
     readonly onEntry?: (path: string, entry: Entry) => void;
+    /** Names the directories that it does not enter. */
+    readonly isSkipped?: (path: string) => boolean;
   },
 ): Promise<FileSample> {
   const reservoir = new Reservoir(count);
@@ -68,7 +71,9 @@ export async function sampleFiles(
   let pending: Subtree[] = root === undefined ? [] : [{ prefix: "", root, count: 1, weight: 1 }];
   let isEstimate = false;
   const isChosen = ({ prefix }: Subtree): boolean =>
-    prefix === "" || (trees?.includes(prefix.slice(0, prefix.indexOf("/"))) ?? true);
+    prefix === "" ||
+    ((trees?.includes(prefix.slice(0, prefix.indexOf("/"))) ?? true) &&
+      isSkipped?.(prefix.slice(0, -1)) !== true);
   while (pending.length > 0) {
     const level = pending.splice(-(Number.isFinite(width) ? width : nodesAtOnce));
     const digests = level.map((subtree) => subtree.root);
@@ -82,7 +87,12 @@ export async function sampleFiles(
   const files = reservoir.drawn();
   // The search has met mostly links.
   if (isEstimate && files.length < count)
-    return sampleFiles(client, root, { count, width: 4 * width, trees });
+    return sampleFiles(client, root, {
+      count,
+      width: 4 * width,
+      trees,
+      ...(isSkipped && { isSkipped }),
+    });
   return { files, total: Math.round(reservoir.weight), isEstimate };
 }
 

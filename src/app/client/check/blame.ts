@@ -63,8 +63,7 @@ export function hostCure({ kind, hostCode = "" }: Failure): string {
     : "cure the other findings about that host, and see its log";
 }
 
-const exportAgain =
-  "run smalti export for that directory again, and copy all of it to the web server";
+const exportAgain = "export that directory again, and copy all of it to the web server";
 
 /** The cure for a failure of a web server with an exported copy. */
 export function staticCure({ kind, detail }: Failure): string {
@@ -78,4 +77,4 @@ export function staticCure({ kind, detail }: Failure): string {
 }
 
 /** The cure for an exported copy that is not kept current. */
-export const laggingCure: string = `${exportAgain}; if smalti export --follow or a timer should do that, restart it and see its output; purge a cache in front of the web server`;
+export const laggingCure: string = `${exportAgain}; if an export with --follow or a timer should do that, restart it and see its output; purge a cache in front of the web server`;

@@ -21,6 +21,7 @@ import {
   type MirrorClient,
   NoHonestServerError,
 } from "../verify/index.ts";
+import type { Certified } from "./certified.ts";
 import { copyFindings } from "./copies.ts";
 import { grantFindings } from "./grant-findings.ts";
 import { indexFindings } from "./indices.ts";
@@ -32,7 +33,7 @@ import {
   type MirrorLag,
   staticHead,
 } from "./static-mirror.ts";
-import { type Certified, isCurrent, survey, type Target } from "./survey.ts";
+import { isCurrent, survey, type Target } from "./survey.ts";
 import { uploadFindings } from "./upload-findings.ts";
 import { brokenPathFinding, tryUserPaths } from "./user-paths.ts";
 
@@ -202,7 +203,7 @@ async function contentFindings(
     probed("content", () => copyFindings(state, { network: trust.network, hosts, sample })),
     probed("downloads", tryDownloads),
     probed("the indices of repositories", async () =>
-      indexFindings(state, (await surveyed).indexDirectories),
+      indexFindings(state, (await surveyed).indices),
     ),
     probed("grants", async () => {
       const policy = await certifiedPolicy(trust, client.servers);

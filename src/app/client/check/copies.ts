@@ -4,7 +4,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import { conclusion, type HealthFinding, symptomFinding } from "../../shared/health/index.ts";
 import { type FileAvailability, sampleAvailability } from "../audit/index.ts";
 import { coded, type ObservedHosts, type Reason } from "../health/index.ts";
-import type { Certified } from "./survey.ts";
+import type { Certified } from "./certified.ts";
 
 const explaining: readonly string[] = ["content-damaged", "volume-gone", "host-behind"];
 

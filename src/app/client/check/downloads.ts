@@ -147,8 +147,8 @@ function judgeBody(
     stated !== file.size ||
     hasWrongChunk(start, chunks)
   ) {
-    const sizes =
-      length === file.size ? "" : ` (${digest ? length : stated} instead of ${file.size})`;
+    const size = digest ? length : stated;
+    const sizes = size === file.size ? "" : ` (${size} instead of ${file.size})`;
     return { kind: "altered", detail: `its bytes are not the published ones${sizes}` };
   }
   return length < Math.min(file.size, large.budgetMs * large.bytesPerMsMin) ||

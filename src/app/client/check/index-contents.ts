@@ -2,120 +2,146 @@
 
 import { randomInt } from "node:crypto";
 import { isDigest } from "../../../core/base/index.ts";
+import { type Entry, resolveLinkTarget } from "../../../core/mirror/index.ts";
 import { linesOf, type Stanza } from "../../shared/import/index.ts";
 import { unpack } from "../../shared/packages/index.ts";
 import { viewOfState } from "../view/index.ts";
+import { type Certified, entryAt } from "./certified.ts";
 import { type Fault, type Index, readFile, rewriteCure } from "./index-file.ts";
-import { type Certified, entryAt, isBehindLink } from "./survey.ts";
 
 /** Bounds on the listed files that are looked up, and on the part of a list of packages that is read. */
-const max = { lists: 400, packages: 50, textBytes: 8e6 };
+const max = { lists: 4096, packages: 50, textBytes: 8e6 };
 
-/** A file that an index names. Only a SHA-256 is compared. */
+/** A file that an index names, relative to some directory. */
 interface Listed {
-  readonly path: string;
-  readonly digest: string | undefined;
+  readonly name: string;
+  readonly size: string | undefined;
+  readonly sha256: string | undefined;
+  /** Whether the tools fail without it in their default settings. */
+  readonly isNeeded: boolean;
 }
 
-type Presence = "right" | "absent" | "different";
-type Compared = Readonly<Record<Presence, readonly Listed[]>>;
+/** `unknown`: it is on another server, or has the right size and no SHA-256. */
+type Presence = "right" | "unknown" | "absent" | "different";
+type Found = Listed & { readonly path: string; readonly presence: Presence };
 
-async function presenceOf(state: Certified, { path, digest }: Listed): Promise<Presence> {
-  const entry = await entryAt(state, path);
-  if (entry === undefined) return (await isBehindLink(state, path)) ? "right" : "absent";
-  const isSame = entry.kind !== "file" || !digest || entry.digest === digest.toLowerCase();
-  return isSame ? "right" : "different";
+async function find(state: Certified, directory: string, listed: Listed): Promise<Found> {
+  const [tree, ...names] = directory.split("/");
+  const inside = listed.name.includes("://") ? undefined : resolveLinkTarget(names, listed.name);
+  if (inside === undefined) return { ...listed, path: listed.name, presence: "unknown" };
+  const path = [tree, ...inside].join("/");
+  return { ...listed, path, presence: presenceOf(await entryAt(state, path), listed) };
 }
 
-async function compare(state: Certified, listed: readonly Listed[]): Promise<Compared> {
-  const found = await Promise.all(listed.map((one) => presenceOf(state, one)));
-  const where = (presence: Presence): readonly Listed[] =>
-    listed.filter((_, i) => found[i] === presence);
-  return { right: where("right"), absent: where("absent"), different: where("different") };
+function presenceOf(entry: Entry | undefined, { size, sha256 }: Listed): Presence {
+  if (entry?.kind !== "file") return "absent";
+  if (size !== undefined && Number(size) !== entry.size) return "different";
+  if (sha256 === undefined) return "unknown";
+  return entry.digest === sha256.toLowerCase() ? "right" : "different";
 }
 
-/** Returns nothing for a name that leads elsewhere. */
-function listedAt(
+const findAll = (
+  state: Certified,
   directory: string,
-  name: string | undefined,
-  digest: string | undefined,
-): readonly Listed[] {
-  const path = name?.replace(/^(\.\/)+/, "") ?? "";
-  const isInside = /^[^/].{0,1000}$/.test(path) && !/(^|\/)\.{0,2}(\/|$)|:\//.test(path);
-  return isInside ? [{ path: `${directory}/${path}`, digest }] : [];
-}
+  listed: readonly Listed[],
+): Promise<readonly Found[]> => Promise.all(listed.map((one) => find(state, directory, one)));
 
-/** Returns why apt or dnf could not use the files that an index lists. */
+const isPresent = ({ presence }: Found): boolean => presence === "right" || presence === "unknown";
+const stemOf = ({ path }: Found): string => path.replace(/\.(gz|xz|zst|bz2|lzma|lz4)$/, "");
+
+/** Returns why apt or dnf could not use the files that an index lists, or why that is not known. */
 export async function* contentFaults(state: Certified, index: Index): AsyncGenerator<Fault> {
-  const lists = (index.release ? aptLists(index, index.release) : rpmLists(index)).slice(
-    0,
-    max.lists,
+  const { release, directory, root } = index;
+  const lists = release ? aptLists(release) : rpmLists(index.text);
+  const isOfPackages = ({ name }: Listed): boolean =>
+    /(Packages|Sources|primary\.xml)[.\w]*$/.test(name);
+  if (!lists.some(isOfPackages)) {
+    const why = "it lists no packages with a SHA-256 or SHA-512";
+    return yield { level: "refused", why, next: rewriteCure(index) };
+  }
+  if (lists.length > max.lists) yield unverified("it lists too many files to compare them all");
+  const found = await findAll(state, release ? directory : root, lists.slice(0, max.lists));
+  const present = found.filter(isPresent);
+  // apt needs each list in only one of its compressions.
+  const stems = new Set(present.map(stemOf));
+  const wanted = found.filter((one) => one.presence !== "absent" || !stems.has(stemOf(one)));
+  yield* mismatches(wanted, index, { isTotal: !release || !present.some(isOfPackages) });
+  const binaries = present.filter((one) => isOfPackages(one) && !one.name.includes("Sources"));
+  const text = await readSome(
+    state,
+    binaries.filter(({ name }) => /(Packages|\.xml|\.gz|\.xz|\.zst)$/.test(name)),
   );
-  const next = rewriteCure(index);
-  if (lists.length === 0)
-    return yield { level: "refused", why: "it lists no packages with a SHA-256 or SHA-512", next };
-  const { right, absent, different } = await compare(state, lists);
-  const stemOf = ({ path }: Listed): string => path.replace(/\.\w{2,4}$/, "");
-  const stems = new Set(right.map(stemOf));
-  const lacking = absent.filter((one) => !stems.has(stemOf(one)));
-  const isTotal = right.length === 0 || index.release === undefined;
-  yield* mismatches({ different, absent: lacking }, index, { isTotal });
-  const main = right.filter(({ path }) => /(Packages|primary\.xml)(\.(gz|xz|zst))?$/.test(path));
-  const text = await readSome(state, main);
   if (text !== undefined) yield* packageFaults(state, index, text);
-  else if (right.some(({ path }) => !path.includes("Sources")))
-    yield {
-      level: "unverified",
-      why: "its lists of packages are too large, or in an unknown format",
-      next: "install a package from it",
-    };
+  else if (binaries.length > 0)
+    yield unverified("its lists of packages are too large, or in an unknown format");
 }
 
-function aptLists({ directory }: Index, release: Stanza): readonly Listed[] {
+const unverified = (why: string): Fault => ({
+  level: "unverified",
+  why,
+  next: "install a package from it",
+});
+
+/** apt downloads no listed `Release`, and falls back from differences to the whole list. */
+function aptLists(release: Stanza): readonly Listed[] {
   const strong = linesOf(release, "SHA256");
   return (strong.length > 0 ? strong : linesOf(release, "SHA512")).flatMap((line) => {
-    const [digest = "", , name = ""] = line.split(/\s+/);
-    const isNeeded = /(^|\/)(Packages|Sources)(\.\w+)?$/.test(name);
-    return isNeeded ? listedAt(directory, name, digest.length === 64 ? digest : undefined) : [];
+    const [digest = "", size, name = ""] = line.split(/\s+/);
+    if (/(^|\/)(In)?Release$|\.diff\//.test(name)) return [];
+    const isNeeded = /(^|\/)(Packages|Sources|Translation-en)(\.\w+)?$/.test(name);
+    return { name, size, sha256: digest.length === 64 ? digest : undefined, isNeeded };
   });
 }
 
-function rpmLists({ root, text }: Index): readonly Listed[] {
+function rpmLists(text: string): readonly Listed[] {
   return text.split(/<data\s/).flatMap((part) => {
-    const isNeeded = /^type="(primary|filelists)"/.test(part);
-    return isNeeded ? rpmEntry(root, part) : [];
+    const isNeeded = /^type="(primary|filelists|updateinfo|modules|group)"/.test(part);
+    return rpmEntry(part, /<size>(\d+)</.exec(part)?.[1]).map((one) => ({ ...one, isNeeded }));
   });
 }
 
-function rpmEntry(root: string, xml: string): readonly Listed[] {
-  const [, digest] = /<checksum [^>]{0,40}?type="sha256"[^>]{0,40}>(\w{64})</.exec(xml) ?? [];
-  return listedAt(root, /<location href="([^"&]+)"/.exec(xml)?.[1], digest);
+function rpmEntry(xml: string, size: string | undefined): readonly Listed[] {
+  const [, sha256] = /<checksum [^>]{0,40}?type="sha256"[^>]{0,40}>(\w{64})</.exec(xml) ?? [];
+  const [location = ""] = /<location [^>]{0,2000}/.exec(xml) ?? [];
+  const [, base = ""] = /xml:base="([^"]+)"/.exec(location) ?? [];
+  const [, href] = /href="([^"]+)"/.exec(location) ?? [];
+  const name = base + href?.replaceAll("&amp;", "&");
+  return href === undefined ? [] : [{ name, size, sha256, isNeeded: true }];
+}
+
+function aptEntry(stanza: string): readonly Listed[] {
+  const [name, size, sha256] = ["Filename", "Size", "SHA256"].map((field) =>
+    new RegExp(`^${field}: *(\\S.*)$`, "im").exec(stanza)?.[1]?.trim(),
+  );
+  return name === undefined ? [] : [{ name, size, sha256, isNeeded: true }];
 }
 
 /** A mirror of somebody else's archive may have only a selection of it. Such a mirror has no key of its own. */
 function* mismatches(
-  { different: [different], absent: [absent] }: Omit<Compared, "right">,
+  found: readonly Found[],
   index: Index,
   { isTotal }: { readonly isTotal: boolean },
 ): Generator<Fault> {
   const next = rewriteCure(index);
-  if (different)
-    yield { level: "refused", why: `it lists ${different.path}, which has other content`, next };
-  if (!absent) return;
-  const why = `it lists ${absent.path}, which is not published`;
-  if (isTotal || index.isManaged) yield { level: "refused", why, next };
-  else {
-    const isOwn = index.rule !== undefined || index.keys.length > 0 || index.signed === undefined;
-    yield {
-      level: isOwn ? "doubtful" : "unverified",
-      why,
-      next: `${next}; after an import of a selection, this is intended`,
-    };
+  const isOwn = index.rule !== undefined || index.keys.length > 0 || index.signed === undefined;
+  const absence = ({ path, isNeeded }: Found): Fault => {
+    const why = `it lists ${path}, which is not published`;
+    if (index.isManaged || (isNeeded && isTotal)) return { level: "refused", why, next };
+    const level = isNeeded && isOwn ? "doubtful" : "unverified";
+    return { level, why, next: `${next}; after an import of a selection, this is intended` };
+  };
+  for (const one of found) {
+    const { path, presence, isNeeded } = one;
+    const why = `it lists ${path}, which has other content`;
+    if (presence === "different") yield { level: isNeeded ? "refused" : "doubtful", why, next };
+    if (presence === "absent") yield absence(one);
+    if (presence === "unknown")
+      yield unverified(`it lists ${path} without a SHA-256, or on another server`);
   }
 }
 
 /** Returns the beginning of a random list that has packages; `undefined` if none can be read. */
-async function readSome(state: Certified, lists: readonly Listed[]): Promise<string | undefined> {
+async function readSome(state: Certified, lists: readonly Found[]): Promise<string | undefined> {
   const first = randomInt(lists.length || 1);
   let text: string | undefined;
   for (const { path } of [...lists.slice(first), ...lists.slice(0, first)].slice(0, max.packages)) {
@@ -135,22 +161,34 @@ async function unpackStart(path: string, packed: Buffer): Promise<string> {
   return text;
 }
 
+/** The names in a flat repository are relative to the URL in the user's source, which may be any directory above it. */
+function basesOf({ root, directory }: Index): readonly string[] {
+  if (root !== directory) return [root];
+  return root.split("/").map((_, i, names) => names.slice(0, names.length - i).join("/"));
+}
+
 async function* packageFaults(state: Certified, index: Index, text: string): AsyncGenerator<Fault> {
   const { root, release } = index;
   const parts = text.split(release ? "\n\n" : "<package ");
-  const first = randomInt(Math.max(1, parts.length - max.packages));
-  const aptEntry = (stanza: string): readonly Listed[] =>
-    listedAt(root, /^Filename: (.+)$/m.exec(stanza)?.[1], /^SHA256: (\w{64})$/m.exec(stanza)?.[1]);
+  const first = randomInt(Math.max(1, parts.length - max.packages + 1));
   const listed = parts
     .slice(first, first + max.packages)
-    .flatMap((part) => (release ? aptEntry(part) : rpmEntry(root, part)));
-  const { right, absent, different } = await compare(state, listed);
+    .flatMap((part) =>
+      release ? aptEntry(part) : rpmEntry(part, /<size package="(\d+)"/.exec(part)?.[1]),
+    );
+  const attempts = await Promise.all(basesOf(index).map((base) => findAll(state, base, listed)));
+  const isThere = ({ presence }: Found): boolean => presence !== "absent";
+  const found = attempts.find((one) => one.some(isThere)) ?? attempts[0] ?? [];
   const notices = await viewOfState(state.client, state.head).notices();
-  const missing: Listed[] = [];
-  for (const one of absent)
-    if (!isDigest(one.digest) || (await notices.covering(one.path, one.digest)).length === 0)
-      missing.push(one);
-  const top = missing[0]?.path.slice(root.length + 1).split("/", 1)[0];
-  const isTotal = right.length === 0 && (await entryAt(state, `${root}/${top}`)) === undefined;
-  yield* mismatches({ different, absent: missing }, index, { isTotal });
+  const wanted: Found[] = [];
+  for (const one of found)
+    if (
+      isThere(one) ||
+      !isDigest(one.sha256) ||
+      (await notices.covering(one.path, one.sha256)).length === 0
+    )
+      wanted.push(one);
+  const top = wanted[0]?.path.slice(root.length + 1).split("/", 1)[0];
+  const isTotal = !found.some(isThere) && (await entryAt(state, `${root}/${top}`)) === undefined;
+  yield* mismatches(wanted, index, { isTotal });
 }

@@ -3,12 +3,13 @@
 import { isCovered, type KeyRule } from "../../../core/mirror/index.ts";
 import { type Stanza, stanzasOf, unverifiedText } from "../../shared/import/index.ts";
 import { gpgKeyPath, keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
+import { readSignatureFile } from "../../shared/signatures/index.ts";
 import { fetchWhole } from "../verify/index.ts";
-import { type Certified, entryAt } from "./survey.ts";
+import { type Certified, entryAt, listAt } from "./certified.ts";
 
 const fileBytesMax = 16 * 1024 * 1024;
-/** Bounds on the entries of a directory in which keys are looked for, and on the keys. */
-const max = { entries: 4096, keys: 8, keyBytes: 1024 * 1024 };
+/** Bounds on the files that may be keys, and on the keys. */
+const max = { candidates: 64, keys: 8, keyBytes: 1024 * 1024 };
 
 /** A `Release` or a `repomd.xml`. */
 export interface Index {
@@ -76,13 +77,16 @@ export async function readFile(
     : undefined;
 }
 
+export const isRpmDirectory = (directory: string): boolean =>
+  /(?<!\/dists)\/repodata$/.test(directory);
+
 /** Returns `undefined` if the directory has no index, or only some other text under that name. */
 export async function readIndex(
   state: Certified,
   directory: string,
   rules: readonly KeyRule[],
 ): Promise<Index | undefined> {
-  const isRpm = /(?<!\/dists)\/repodata$/.test(directory);
+  const isRpm = isRpmDirectory(directory);
   const [path, suffix] = isRpm
     ? [`${directory}/repomd.xml`, "asc"]
     : [`${directory}/Release`, "gpg"];
@@ -93,7 +97,7 @@ export async function readIndex(
   const text = inline ? unverifiedText(inline.toString()) : (unsigned?.toString() ?? "");
   const signature = inline ?? detached;
   if (!signature && !/<repomd|^(SHA\d+|MD5Sum):/m.test(text)) return undefined;
-  const root = directory.replace(/\/dists\/[^/]+$|\/repodata$/, "");
+  const root = directory.replace(isRpm ? /\/repodata$/ : /\/dists\/.+$/s, "");
   const [tree, ...inTree] = path.split("/");
   const rule = rules.find(
     ({ rule: one }) =>
@@ -122,18 +126,24 @@ async function readKeys(
 ): Promise<readonly KeyFile[]> {
   const places = [...new Set([directory, root])];
   const guess = async (place: string): Promise<readonly string[]> => {
-    const entry = await entryAt(state, place);
-    const isListable = entry?.kind === "directory" && entry.count <= max.entries;
-    return (isListable ? await state.client.list(entry.root) : [])
-      .filter(({ name }) => /(?<!Release|\.xml)\.(asc|gpg|pgp)$|\.(key|pub)$|GPG-KEY/i.test(name))
-      .map(({ name }) => `${place}/${name}`);
+    const names = new Set((await listAt(state, place)).map(({ name }) => name));
+    // A detached signature lies beside its file.
+    const isKey = (name: string): boolean =>
+      /\.(asc|gpg|pgp|key|pub)$|GPG-KEY/i.test(name) && !names.has(name.replace(/\.\w+$/, ""));
+    return [...names].filter(isKey).map((name) => `${place}/${name}`);
   };
   const paths = isManaged
     ? [
         ...places.map((place) => `${place}/${keyFileName}`),
         ...(rule ? [] : [`${root}/${gpgKeyPath}`]),
       ]
-    : (await Promise.all(places.map(guess))).flat().slice(0, max.keys);
+    : (await Promise.all(places.map(guess))).flat().slice(0, max.candidates);
   const files = await Promise.all(paths.map((path) => readFile(state, path, max.keyBytes)));
-  return files.flatMap((bytes, i) => (bytes ? { path: paths[i] ?? "", bytes } : []));
+  return files
+    .flatMap((bytes, i) => (bytes ? { path: paths[i] ?? "", bytes } : []))
+    .filter(({ bytes }) => isManaged || !isSignature(bytes))
+    .slice(0, max.keys);
 }
+
+const isSignature = (bytes: Buffer): boolean =>
+  bytes.includes("BEGIN PGP SIGN") || readSignatureFile(bytes) !== undefined;

@@ -6,15 +6,27 @@ import { fieldOf } from "../../shared/import/index.ts";
 import { signedAtMs } from "../../shared/signatures/index.ts";
 import { certifiedRules, probed } from "../health/index.ts";
 import type { EpochTrust } from "../verify/index.ts";
+import type { Certified } from "./certified.ts";
 import { contentFaults } from "./index-contents.ts";
-import { type Fault, type Index, plain, readIndex, rewriteCure, signAgain } from "./index-file.ts";
+import {
+  type Fault,
+  type Index,
+  isRpmDirectory,
+  plain,
+  readIndex,
+  rewriteCure,
+  signAgain,
+} from "./index-file.ts";
+import type { IndexSearch } from "./index-search.ts";
 import { signatureFault } from "./index-signature.ts";
-import type { Certified } from "./survey.ts";
 
 /** As apt's `Acquire::Max-FutureTime`, milliseconds. */
 const futureMs = 10_000;
 /** No index is begun after this time, milliseconds. */
 const allMs = 60_000;
+
+/** The ends of the dates that apt reads: those of HTTP, in UTC. */
+const aptDate = /^[a-z]+,? .* \d\d?:\d\d:\d\d +(GMT|UTC|Z|[+-]?0+|\d{4})$/i;
 
 /** The worst first. */
 const levels = {
@@ -26,9 +38,10 @@ const levels = {
 /** Reports the indices that their users' tools refuse. Suites with the same cure get one finding. */
 export async function indexFindings(
   state: Certified & { readonly trust: EpochTrust },
-  directories: readonly string[],
+  { directories, partlySearched }: IndexSearch,
 ): Promise<readonly HealthFinding[]> {
-  if (directories.length === 0) return [];
+  const unsearched = partlySearched.length === 0 ? [] : [unsearchedFinding(partlySearched)];
+  if (directories.length === 0) return unsearched;
   const rules = await certifiedRules(state.trust, state.client.servers);
   const findings = new Map<string, HealthFinding>();
   const endMs = performance.now() + allMs;
@@ -36,11 +49,32 @@ export async function indexFindings(
     const found = await probed(oneLine(directory, 200), async () => {
       if (performance.now() > endMs) throw new CodedError("TOO_SLOW", "there is no time left");
       const index = await readIndex(state, directory, rules);
-      return index ? judge(state, index) : [];
+      return index ? judge(state, index) : missingFindings(directory);
     });
     for (const finding of found) findings.getOrInsert(`${finding.code} ${finding.next}`, finding);
   }
-  return [...findings.values()];
+  return [...findings.values(), ...unsearched];
+}
+
+const unsearchedFinding = (trees: readonly string[]): HealthFinding =>
+  conclusion(
+    "index-unverified",
+    `these trees have too many directories or indices to check them all: ${oneLine(trees.join(", "), 200)}`,
+    "each run chooses others; or try their repositories with apt or dnf",
+  );
+
+/** Outside `dists` and `repodata`, a file named `Release` may be anything. */
+function missingFindings(directory: string): readonly HealthFinding[] {
+  const isRpm = isRpmDirectory(directory);
+  if (!isRpm && !/\/dists(\/|$)/.test(directory)) return [];
+  const [tool, name] = isRpm ? ["dnf", "repomd.xml"] : ["apt", "Release"];
+  return [
+    conclusion(
+      "index-doubtful",
+      `${tool} finds no usable ${name} in ${oneLine(directory, 300)}`,
+      `let the tool that writes ${plain(directory)} generate its indices again, and publish the whole directory; if it is a link, point it at a directory in its tree`,
+    ),
+  ];
 }
 
 /** Returns the worst fault of an index. */
@@ -68,6 +102,13 @@ function dateFault(index: Index): Fault | undefined {
   if (isAhead(dateMs)) return future("it", dateMs);
   // Only some verifiers look at that time.
   if (isAhead(signedMs)) return { ...future("its signature", signedMs), level: "doubtful" };
+  const until = fieldOf(release, "Valid-Until");
+  if (until && !(aptDate.test(until) && timeOf("Valid-Until")))
+    return {
+      level: "refused",
+      why: `its Valid-Until, ${until}, is no date in UTC`,
+      next: `write it as date -Ru does; ${rewriteCure(index)}`,
+    };
   if (!(timeOf("Valid-Until") < Date.now())) return undefined;
   return {
     level: "refused",
@@ -92,16 +133,14 @@ function nameFault({ release, directory, ...index }: Index): Fault | undefined {
   const names = ["Suite", "Codename"].flatMap(
     (field) => (release && fieldOf(release, field)) || [],
   );
-  const suite = directory.slice(directory.lastIndexOf("/") + 1);
-  if (
-    names.length === 0 ||
-    !directory.includes("/dists/") ||
-    names.some((name) => name.split("/")[0] === suite)
-  )
-    return undefined;
+  const [, suite] = /.*\/dists\/(.+)/s.exec(directory) ?? [];
+  const accepted = [suite, suite?.replace(/\/[^/]*$/, "")];
+  const isNamed = names.some((name) => accepted.includes(name) || name.split("/")[0] === suite);
+  if (names.length === 0 || suite === undefined || isNamed) return undefined;
   return {
     why: `it names the suite ${names.join(" or ")}, not ${suite}`,
     next: `make ${plain(directory)} a link to the suite that it copies; or ${rewriteCure({ ...index, release, directory })}`,
-    level: "doubtful",
+    // Nested suites mostly have other names, for which apt only warns.
+    level: suite.includes("/") ? "unverified" : "doubtful",
   };
 }

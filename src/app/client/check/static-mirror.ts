@@ -12,9 +12,10 @@ import { getAsUser } from "../audit/index.ts";
 import { probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
+import type { Certified } from "./certified.ts";
 import { download, type Failure, type Source } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
-import { type Certified, isCurrent, survey, type Target } from "./survey.ts";
+import { isCurrent, survey, type Target } from "./survey.ts";
 
 /** An exporter may take this long for an update, and verifying clients refuse a state of this age; seconds. */
 const agesS = { grace: 30, stale: 86_400 };
@@ -65,7 +66,7 @@ export async function explainUnknownUrl(
   const ifStatic =
     head?.status === 403
       ? "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and let it serve /.smalti/, or export with --metadata-name _smalti"
-      : "point the web server at the directory of the export, and copy all of that, also .smalti/; or run smalti export --checksum again";
+      : "point the web server at the directory of the export, and copy all of that, also .smalti/; or export again with --checksum";
   const next = `if it is a static mirror: ${ifStatic}; if it is a host: ${unreachableCure(failure, "")}`;
   return [conclusion(code, why, next, url)];
 }
@@ -83,19 +84,19 @@ export async function checkStaticMirror(
   const own = { client: new MirrorClient({ trust: newest.trust, servers, marks: "none" }), head };
   const code = isVital ? "downloads-fail" : "url-faulty";
   if (tree !== undefined && !mirror.trees.includes(tree)) {
-    const next = "check the link, or run smalti export with that tree in --tree";
+    const next = "check the link, or export again with that tree in --tree";
     const absent = conclusion(code, `${url} does not export the tree ${tree}`, next, url);
     return { lag, findings: [...lagFindings(lag, code), absent] };
   }
   const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
-    const { targets, indexDirectories } = await survey(own, tree ? [tree] : mirror.trees);
+    const { targets, indices } = await survey(own, tree ? [tree] : mirror.trees);
     for (const target of targets) {
       const failure = await downloadExported({ url, height: head.height }, target);
       // An exporter writes the files of a state before its proof.
       if (failure === undefined || !(await isCurrent(await latest(newest), target))) continue;
       return [downloadFinding(url, target, failure, code)];
     }
-    return isVital ? indexFindings({ ...own, trust: newest.trust }, indexDirectories) : [];
+    return isVital ? indexFindings({ ...own, trust: newest.trust }, indices) : [];
   };
   const findings = [...lagFindings(lag, code), ...(await probed(url, tryDownloads))];
   return { lag, findings };

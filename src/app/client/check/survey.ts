@@ -9,11 +9,12 @@ import {
   type Leaf,
   noticesTree,
 } from "../../../core/mirror/index.ts";
-import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { markerDirectory } from "../../shared/repository-layout/index.ts";
 import { sampleFiles } from "../audit/index.ts";
-import { AbsentError, type MirrorClient, streamDifferences } from "../verify/index.ts";
+import { streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
+import { type Certified, entryAt, listAt } from "./certified.ts";
+import { type IndexSearch, searchIndices } from "./index-search.ts";
 
 export type File = Extract<Leaf, { kind: "file" }>;
 
@@ -30,48 +31,25 @@ export type Target =
   /** A directory, requested without its final slash; or the page of an npm package. */
   | { readonly kind: "directory" | "packument"; readonly path: string };
 
-/** The state that is checked, and a client that reads it. */
-export interface Certified {
-  readonly client: MirrorClient;
-  readonly head: VerifiedHead;
-}
-
-/** What to request, and the directories of apt suites and of dnf's metadata. */
+/** What to request, and where the indices of repositories are. */
 export interface Survey {
   readonly targets: readonly Target[];
-  readonly indexDirectories: readonly string[];
+  readonly indices: IndexSearch;
 }
 
 /** Directory nodes that are read at each level. */
 const width = 256;
-/** Bounds on the kinds of files, on the suites, and on the differences that are read. */
-const countsMax = { kinds: 24, indices: 32, groups: 8 };
+/** Bounds on the kinds of files, on the directories below a link, and on the differences that are read. */
+const countsMax = { kinds: 24, linkDepth: 8, groups: 8 };
 /** A cache may have a copy from before this many updates. */
 const recentHeights = 5;
 /** Larger files are not read to their end, bytes. */
 export const wholeBytesMax: number = 16 * 1024 * 1024;
 
-/** Looks up `TREE/PATH`; `undefined` if it is absent. */
-export function entryAt({ client, head }: Certified, path: string): Promise<Entry | undefined> {
-  const [tree = "", ...names] = path.split("/");
-  return client.entry(head, tree, names.join("/")).catch((error: unknown) => {
-    if (!(error instanceof AbsentError)) throw error;
-    return undefined;
-  });
-}
-
-/** Whether a directory above a path is a link, so that the path may lead to a file although it has no entry. */
-export async function isBehindLink(state: Certified, path: string): Promise<boolean> {
-  const names = path.split("/").slice(0, 16);
-  const above = names.slice(2).map((_, i) => entryAt(state, names.slice(0, i + 2).join("/")));
-  return (await Promise.all(above)).some((entry) => entry?.kind === "link");
-}
-
 /** Whether a target still is what it was in the state that was surveyed. No server's claim excuses a response. */
 export async function isCurrent(state: Certified, target: Target): Promise<boolean> {
   const entry = await entryAt(state, target.path);
-  if (target.kind === "deleted")
-    return entry === undefined && !(await isBehindLink(state, target.path));
+  if (target.kind === "deleted") return entry === undefined;
   if (!("file" in target)) return entry !== undefined;
   const notices = await viewOfState(state.client, state.head).notices();
   const isSame = entry?.kind === "file" && entry.digest === target.file.digest;
@@ -122,26 +100,13 @@ function pageOf(path: string): Target | undefined {
   return name === undefined ? undefined : { kind: "packument", path: name };
 }
 
-/** The directories that an entry suggests for indices: `dists`, `repodata`, or that of a flat repository. */
-function placesOfIndices(path: string, { kind }: Entry): readonly string[] {
-  if (kind !== "directory")
-    return /\/(In)?Release$/.test(path) && !path.includes("/dists/")
-      ? [path.replace(/\/\w+$/, "")]
-      : [];
-  if (!path.includes("/")) return [`${path}/dists`, `${path}/repodata`];
-  return /\/(dists|repodata)$/.test(path) ? [path] : [];
-}
-
 /** Surveys a random part of the trees, whose size does not depend on theirs. Files that are taken down are left out. */
 export async function survey(
   state: Certified,
   trees: readonly string[] | undefined,
 ): Promise<Survey> {
   const [small, large, pages] = [1, 2, 3].map(() => new OneOfEach<Target>());
-  const metadata = new Set<string>();
-  const counts = new Map<string, number>();
-  const count = (tree: string): number =>
-    counts.set(tree, (counts.get(tree) ?? 0) + 1).get(tree) ?? 0;
+  const links = new OneOfEach<string>();
   const isChosen = (path: string): boolean => {
     const [tree = ""] = path.split("/");
     return isPlainTreeName(tree) && tree !== noticesTree && (trees?.includes(tree) ?? true);
@@ -156,14 +121,13 @@ export async function survey(
   const onEntry = (path: string, entry: Entry): void => {
     if (!isChosen(path)) return;
     if (entry.kind === "file") onFile(path, entry);
-    const [tree = ""] = path.split("/", 1);
-    for (const place of placesOfIndices(path, entry))
-      if (!metadata.has(place) && count(tree) <= countsMax.indices) metadata.add(place);
+    if (entry.kind === "link") links.offer(`${randomInt(3)}`, path);
   };
   await sampleFiles(state.client, state.head.trees, { count: 0, width, trees, onEntry });
-  const indexDirectories = await findIndexDirectories(state, metadata);
+  const indices = await searchIndices(state, trees);
   const all = [
-    ...(await indexTargets(state, indexDirectories)),
+    ...(await indexTargets(state, indices.directories)),
+    ...(await Promise.all(links.items.map((link) => throughLink(state, link)))).flat(),
     ...(await recentChanges(state)).filter(({ path }) => isChosen(path)),
     ...[small, pages, large].flatMap((one) => one?.items ?? []),
   ];
@@ -175,7 +139,7 @@ export async function survey(
       (await notices.covering(target.path, target.file.digest)).length === 0
     )
       targets.push(await withChunks(state, target));
-  return { targets, indexDirectories };
+  return { targets, indices };
 }
 
 async function withChunks({ client }: Certified, target: Target): Promise<Target> {
@@ -188,35 +152,18 @@ async function withChunks({ client }: Certified, target: Target): Promise<Target
   };
 }
 
-/** Returns a random choice, in which each repository has a suite before any has two. */
-async function findIndexDirectories(
-  state: Certified,
-  candidates: Iterable<string>,
-): Promise<readonly string[]> {
-  const suitesIn = async (path: string): Promise<readonly string[]> => {
-    const entry = await entryAt(state, path);
-    if (entry?.kind !== "directory") return [];
-    if (!path.endsWith("/dists")) return [path];
-    const suites = entry.count > width ? [] : await state.client.list(entry.root);
-    return suites.flatMap(({ name, entry: { kind } }) =>
-      kind === "directory" ? `${path}/${name}` : [],
-    );
-  };
-  const shuffled = <T>(items: readonly T[]): readonly T[] =>
-    items
-      .map((item) => ({ item, key: Math.random() }))
-      .sort((a, b) => a.key - b.key)
-      .map(({ item }) => item);
-  const groups = await Promise.all(
-    shuffled([...candidates])
-      .slice(0, width)
-      .map(suitesIn),
-  );
-  return groups
-    .flatMap((group) => shuffled(group).map((path, rank) => ({ path, rank })))
-    .sort((a, b) => a.rank - b.rank)
-    .slice(0, countsMax.indices)
-    .map(({ path }) => path);
+/** Returns a file that a request reaches through a link. A copy of an export may lack the links. */
+async function throughLink(state: Certified, link: string): Promise<readonly Target[]> {
+  let path = link;
+  for (let depth = 0; depth < countsMax.linkDepth; depth++) {
+    const file = await entryAt(state, path);
+    if (file?.kind === "file")
+      return path.includes(markerDirectory) ? [] : [{ kind: "file", path, file }];
+    const entries = await listAt(state, path);
+    if (entries.length === 0) break;
+    path += `/${entries[randomInt(entries.length)]?.name}`;
+  }
+  return [];
 }
 
 async function indexTargets(

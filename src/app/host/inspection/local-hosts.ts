@@ -99,6 +99,10 @@ export async function serveFindings({
     return [];
   const next = "correct that; with --watch it then goes on by itself, otherwise restart it";
   return [
-    conclusion("serve-failing", `smalti serve cannot publish its directory: ${failure}`, next),
+    conclusion(
+      "serve-failing",
+      `the directory of smalti serve cannot be published: ${failure}`,
+      next,
+    ),
   ];
 }

@@ -36,7 +36,7 @@ export async function explainSilence(host: SilentHost): Promise<Explanation> {
 }
 
 async function explainAbsence({ home, ownUrl, dataDirectory }: SilentHost): Promise<Explanation> {
-  const start = `start its service, or the smalti serve command that ran it, or: smalti start --home ${shellQuote(home)}`;
+  const start = `start its service, or the serve command that ran it, or: smalti start --home ${shellQuote(home)}`;
   if (await isPortTaken(ownUrl))
     return {
       why: `it does not run, and another program listens at ${ownUrl}`,

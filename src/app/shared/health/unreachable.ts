@@ -46,11 +46,11 @@ export const curesOfAddress: readonly (readonly [RegExp, string])[] = [
 const curesOfHost: readonly (readonly [RegExp, string])[] = [
   [
     /^(SILENT|TOO_SLOW|ETIMEDOUT|E(HOST|NET)UNREACH)/,
-    "open its HTTP port in the firewall, and check that its machine is up; if its process is stopped or hangs, continue it (kill -CONT) or restart it; on that machine, smalti check tells which",
+    "open its HTTP port in the firewall, and check that its machine is up; if its process is stopped or hangs, continue it (kill -CONT) or restart it; on that machine, smalti check shows which",
   ],
   [
     /^ECONNRESET/,
-    "something closes the connections: see the log of that host, which may lack file descriptors, and of its proxy; on that machine, smalti check tells which",
+    "something closes the connections: see the log of that host, which may lack file descriptors, and of its proxy; on that machine, smalti check shows which",
   ],
 ];
 

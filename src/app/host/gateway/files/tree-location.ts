@@ -1,10 +1,13 @@
-import { type Entry, parseTreePath } from "../../../../core/mirror/index.ts";
+import {
+  type Entry,
+  linkHopsMax,
+  parseTreePath,
+  resolveLinkTarget,
+} from "../../../../core/mirror/index.ts";
 import type { PinnedTrees } from "../../store/index.ts";
 import type { Refusal } from "../refuse.ts";
 import { pinnedState } from "./pinned.ts";
 import type { DelayedHeights, TreeHost } from "./tree-host.ts";
-
-const linkHopsMax = 8;
 
 /** The location in the trees that a URL names. */
 export interface TreeLocation {
@@ -95,18 +98,4 @@ export function resolvePath(
     names = [...target, ...rest];
   }
   return { status: 404, code: "LINK_LOOP", message: `more than ${linkHopsMax} symbolic links` };
-}
-
-function resolveLinkTarget(
-  directory: readonly string[],
-  target: string,
-): readonly string[] | undefined {
-  if (target.startsWith("/")) return undefined;
-  const names = [...directory];
-  for (const part of target.split("/")) {
-    if (part === "" || part === ".") continue;
-    if (part !== "..") names.push(part);
-    else if (names.pop() === undefined) return undefined;
-  }
-  return names;
 }
