@@ -33,6 +33,7 @@ const faults = [
   "no index",
   "no list",
   "other list",
+  "only packed",
   "no translation",
   "other translation",
   "no package",
@@ -51,7 +52,7 @@ function draw(random: Prng, fault: (typeof faults)[number]) {
     layout,
     place: pick(["", "debian/", "pub/linux/stable/debian/"]),
     hash: pick(["sha256", "sha512"]),
-    list: pick(["Packages", "Packages.gz"]),
+    list: fault === "only packed" ? "Packages.gz" : pick(["Packages", "Packages.gz"]),
     isInline: pick([true, false]),
     linksPool: fault === "dangling pool" || pick([true, false]),
     linksSuite: fault === "dangling suite" || (layout.lists !== "" && pick([true, false])),
@@ -99,7 +100,7 @@ describe("check agrees with apt", () => {
     for (const [name, bytes] of files) await put(join(index, name), bytes);
     const lines = files.map(([name, bytes]) => ` ${sha(hash, bytes)} ${bytes.length} ${name}\n`);
     // apt wants the hash of the unpacked list too, but not that file.
-    if (list.endsWith(".gz"))
+    if (list.endsWith(".gz") && fault !== "only packed")
       lines.push(
         ` ${sha(hash, Buffer.from(packages))} ${packages.length} ${layout.lists}Packages\n`,
       );

@@ -97,6 +97,18 @@ describe("check follows the paths of users", () => {
       status(503),
       /own port.* works → .*sendfile = false/,
     ],
+    [
+      "a proxy refuses the lists of packages",
+      /\/Packages\.gz$/,
+      status(403),
+      /Packages\.gz: HTTP 403/,
+    ],
+    [
+      "a proxy refuses detached signatures",
+      /\/Release\.gpg$/,
+      status(403),
+      /Release\.gpg: HTTP 403/,
+    ],
     ["a proxy withholds files", /^\/files\//, status(451), /HTTP 451/],
     ["a tree is denied", /^\/repo\//, status(403), /HTTP 403.* → .*access rules/],
     ["an escaped name is not passed on", /%20/, status(400), /a b\+c: HTTP 400.* → .*unchanged/],

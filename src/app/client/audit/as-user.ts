@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, Digest } from "../../../core/base/index.ts";
+import { CodedError, Digest, hasCode } from "../../../core/base/index.ts";
 import {
   discardBody,
   enforceMinimumRate,
@@ -72,9 +72,10 @@ export async function getAsUser(first: string, request: UserRequest): Promise<Us
 
 class RedirectError extends CodedError {
   constructor(url: string, cause: unknown) {
-    super("REDIRECTED", `it redirects to ${new URL(url).origin}, which does not respond`, {
-      cause,
-    });
+    const why = hasCode(cause, "WITHIN_NETWORK")
+      ? "another private address, to which it was not followed"
+      : "which does not respond";
+    super("REDIRECTED", `it redirects to ${new URL(url).origin}, ${why}`, { cause });
   }
 }
 

@@ -4,7 +4,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, encodePath, limits, messageOf, toHex } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { headEndpoint } from "../../shared/api/index.ts";
-import { oneLine } from "../../shared/health/index.ts";
+import type { HealthFinding } from "../../shared/health/index.ts";
+import { conclusion, oneLine } from "../../shared/health/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
@@ -16,9 +17,9 @@ type FileTarget = Extract<Target, { readonly file: File }>;
 export interface Failure {
   /**
    * `transfer`: there is no complete response. `status`: an error. `stale`: an earlier state. `altered`: other bytes.
-   * `address`: it sends the client to an address that does not work.
+   * `address`: it sends the client to an address that does not work. `unfollowed`: to one that must not be tried.
    */
-  readonly kind: "transfer" | "status" | "stale" | "altered" | "slow" | "address";
+  readonly kind: "transfer" | "status" | "stale" | "altered" | "slow" | "address" | "unfollowed";
   /** It begins with the system's error code or the HTTP status, if there is one. */
   readonly detail: string;
   /** The error code, if a host wrote the response. */
@@ -85,7 +86,10 @@ export async function downloadHead({ url, height }: Source): Promise<Failure | u
 
 function transferFailure(error: unknown): Failure {
   const code = codeOf(error);
-  if (code === "REDIRECTED") return { kind: "address", detail: oneLine(messageOf(error), 200) };
+  if (error instanceof Error && code === "REDIRECTED") {
+    const kind = codeOf(error.cause) === "WITHIN_NETWORK" ? "unfollowed" : "address";
+    return { kind, detail: oneLine(error.message, 200) };
+  }
   if (code === "TOO_SLOW") return { kind: "slow", detail: "it arrives too slowly" };
   return { kind: "transfer", detail: oneLine(`${code} (${messageOf(error)})`, 200) };
 }
@@ -202,3 +206,11 @@ async function isOtherAddress(base: string, url: string, tarball: string): Promi
   // A host names its public URL also to those who reach it on its own port, and this machine may not reach that one.
   return response?.status === 200 || (isOtherHost && /^(localhost|127\.|\[::1)/.test(own.hostname));
 }
+
+/** Returns the finding for a failure that does not show whether users can download. */
+export const unfollowedFinding = (url: string, { detail }: Failure): HealthFinding =>
+  conclusion(
+    "not-probed",
+    `the downloads from ${url} were not checked: ${detail}`,
+    "try one with curl -L",
+  );

@@ -47,18 +47,40 @@ const findAll = (
 ): Promise<readonly Found[]> => Promise.all(listed.map((one) => find(state, directory, one)));
 
 const isPresent = ({ presence }: Found): boolean => presence === "right" || presence === "unknown";
-const stemOf = ({ path }: Found): string => path.replace(/\.(gz|xz|zst|bz2|lzma|lz4)$/, "");
+const stemOf = ({ name }: Listed): string => name.replace(/\.(gz|xz|zst|bz2|lzma|lz4)$/, "");
+const listsOf = ({ release, text }: Index): readonly Listed[] =>
+  release ? aptLists(release) : rpmLists(text);
+
+/** Returns the paths of the listed files that the tools need. */
+export function neededLists(index: Index): readonly string[] {
+  const directory = index.release ? index.directory : index.root;
+  const needed = listsOf(index).filter(({ isNeeded }) => isNeeded);
+  return needed.slice(0, max.lists).map(({ name }) => `${directory}/${name}`);
+}
+
+/** apt skips a list unless the index names it without compression too. */
+function* unlistedFaults(lists: readonly Listed[], index: Index): Generator<Fault> {
+  const names = new Set(lists.map(({ name }) => name));
+  const skipped = lists.filter((one) => !names.has(stemOf(one)));
+  if (skipped[0] === undefined) return;
+  yield {
+    level: skipped.length === lists.length ? "refused" : "doubtful",
+    why: `it lists ${skipped[0].name}, but not ${stemOf(skipped[0])}, so apt skips it`,
+    next: `keep the uncompressed list while the index is generated; ${rewriteCure(index)}`,
+  };
+}
 
 /** Returns why apt or dnf could not use the files that an index lists, or why that is not known. */
 export async function* contentFaults(state: Certified, index: Index): AsyncGenerator<Fault> {
   const { release, directory, root } = index;
-  const lists = release ? aptLists(release) : rpmLists(index.text);
+  const lists = listsOf(index);
   const isOfPackages = ({ name }: Listed): boolean =>
     /(Packages|Sources|primary\.xml)[.\w]*$/.test(name);
   if (!lists.some(isOfPackages)) {
     const why = "it lists no packages with a SHA-256 or SHA-512";
     return yield { level: "refused", why, next: rewriteCure(index) };
   }
+  if (release) yield* unlistedFaults(lists.filter(isOfPackages), index);
   if (lists.length > max.lists) yield unverified("it lists too many files to compare them all");
   const found = await findAll(state, release ? directory : root, lists.slice(0, max.lists));
   const present = found.filter(isPresent);

@@ -14,11 +14,18 @@ export interface IndexSearch {
 /** Bounds: on the trees, on the directory nodes at each level of one, and on the directories that are tried and chosen. */
 const max = { trees: 64, width: 1024, tried: 1024, chosen: 32, suiteDepth: 4 };
 
-const treeOf = (path: string): string => path.replace(/\/.*/s, "");
+export const treeOf = (path: string): string => path.replace(/\/.*/s, "");
 
-const shuffled = <T>(items: Iterable<T>): readonly T[] =>
+export const shuffled = <T>(items: Iterable<T>): readonly T[] =>
   Array.from(items, (item) => ({ item, key: Math.random() }))
     .sort((a, b) => a.key - b.key)
+    .map(({ item }) => item);
+
+/** Returns the first item of each group, then the second, and so on. */
+export const interleaved = <T>(groups: readonly (readonly T[])[]): readonly T[] =>
+  groups
+    .flatMap((group) => group.map((item, rank) => ({ item, rank })))
+    .sort((a, b) => a.rank - b.rank)
     .map(({ item }) => item);
 
 /** Searches each tree by itself, so that a large one hides nothing in another. */
@@ -38,10 +45,7 @@ export async function searchIndices(
     if (search.isPartial) partly.add(tree);
   }
   // Each repository has a suite before any has two.
-  const all = shuffled(groups)
-    .flatMap((group) => shuffled(group).map((path, rank) => ({ path, rank })))
-    .sort((a, b) => a.rank - b.rank)
-    .map(({ path }) => path);
+  const all = interleaved(shuffled(groups).map(shuffled));
   for (const path of all.slice(max.chosen)) partly.add(treeOf(path));
   return { directories: all.slice(0, max.chosen), partlySearched: [...partly].sort() };
 }

@@ -13,7 +13,7 @@ import { probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
 import type { Certified } from "./certified.ts";
-import { download, type Failure, type Source } from "./downloads.ts";
+import { download, type Failure, type Source, unfollowedFinding } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
 import { isCurrent, survey, type Target } from "./survey.ts";
 
@@ -98,9 +98,21 @@ export async function checkStaticMirror(
     }
     return isVital ? indexFindings({ ...own, trust: newest.trust }, indices) : [];
   };
-  const findings = [...lagFindings(lag, code), ...(await probed(url, tryDownloads))];
+  const findings = [
+    ...lagFindings(lag, code),
+    ...(servers.length === 1 ? [unknownLag(url)] : []),
+    ...(await probed(url, tryDownloads)),
+  ];
   return { lag, findings };
 }
+
+const unknownLag = (url: string): HealthFinding =>
+  conclusion(
+    "lag-unknown",
+    `${url} was compared with no writer, so it may lack updates`,
+    "name a writer with --from",
+    url,
+  );
 
 function downloadFinding(
   url: string,
@@ -108,6 +120,7 @@ function downloadFinding(
   failure: Failure,
   code: "downloads-fail" | "url-faulty",
 ): HealthFinding {
+  if (failure.kind === "unfollowed") return unfollowedFinding(url, failure);
   const why = `users cannot download ${url}/${oneLine(path, 300)}: ${failure.detail}`;
   return conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url);
 }

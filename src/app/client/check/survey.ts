@@ -14,7 +14,9 @@ import { sampleFiles } from "../audit/index.ts";
 import { streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
-import { type IndexSearch, searchIndices } from "./index-search.ts";
+import { neededLists } from "./index-contents.ts";
+import { readIndex } from "./index-file.ts";
+import { type IndexSearch, interleaved, searchIndices, shuffled, treeOf } from "./index-search.ts";
 
 export type File = Extract<Leaf, { kind: "file" }>;
 
@@ -41,6 +43,8 @@ export interface Survey {
 const width = 256;
 /** Bounds on the kinds of files, on the directories below a link, and on the differences that are read. */
 const countsMax = { kinds: 24, linkDepth: 8, groups: 8 };
+/** What is downloaded for all indices together. */
+const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };
 /** A cache may have a copy from before this many updates. */
 const recentHeights = 5;
 /** Larger files are not read to their end, bytes. */
@@ -124,9 +128,12 @@ export async function survey(
     if (entry.kind === "link") links.offer(`${randomInt(3)}`, path);
   };
   await sampleFiles(state.client, state.head.trees, { count: 0, width, trees, onEntry });
-  const indices = await searchIndices(state, trees);
+  const { indices, targets: ofIndices } = await indexTargets(
+    state,
+    await searchIndices(state, trees),
+  );
   const all = [
-    ...(await indexTargets(state, indices.directories)),
+    ...ofIndices,
     ...(await Promise.all(links.items.map((link) => throughLink(state, link)))).flat(),
     ...(await recentChanges(state)).filter(({ path }) => isChosen(path)),
     ...[small, pages, large].flatMap((one) => one?.items ?? []),
@@ -166,17 +173,33 @@ async function throughLink(state: Certified, link: string): Promise<readonly Tar
   return [];
 }
 
+/** Returns the files that apt and dnf request to update from each index, as far as the budget allows. */
 async function indexTargets(
   state: Certified,
-  directories: readonly string[],
-): Promise<readonly Target[]> {
-  const names = ["InRelease", "Release", "repomd.xml", "repomd.xml.asc"];
-  const paths = directories.flatMap((directory) => names.map((name) => `${directory}/${name}`));
-  const entries = await Promise.all(paths.map((path) => entryAt(state, path)));
-  return paths.flatMap((path, i) => {
-    const file = entries[i];
-    return file?.kind === "file" ? { kind: "file" as const, path, file } : [];
-  });
+  search: IndexSearch,
+): Promise<{ readonly targets: readonly Target[]; readonly indices: IndexSearch }> {
+  const requestsIn = async (directory: string): Promise<readonly string[]> => {
+    // The probe of indices says why one cannot be read.
+    const index = await readIndex(state, directory, []).catch(() => undefined);
+    const names = ["InRelease", "Release", "Release.gpg", "repomd.xml", "repomd.xml.asc"];
+    return [
+      ...names.map((name) => `${directory}/${name}`),
+      ...(index ? [...index.keys.map(({ path }) => path), ...shuffled(neededLists(index))] : []),
+    ];
+  };
+  const groups = await Promise.all(search.directories.map(requestsIn));
+  const targets: Target[] = [];
+  const partly = new Set(search.partlySearched);
+  let bytes = 0;
+  for (const path of new Set(interleaved(groups))) {
+    const isAllowed = targets.length < indexBudget.files && bytes < indexBudget.bytes;
+    const file = isAllowed ? await entryAt(state, path) : undefined;
+    if (!isAllowed) partly.add(treeOf(path));
+    if (file?.kind !== "file") continue;
+    targets.push({ kind: "file", path, file });
+    bytes += Math.min(file.size, wholeBytesMax);
+  }
+  return { targets, indices: { ...search, partlySearched: [...partly].sort() } };
 }
 
 /** Returns a few files that were recently added, changed or deleted. A cache that ignores its rules gets those wrong. */

@@ -10,6 +10,7 @@ import {
   type Failure,
   isWithheld,
   type Source,
+  unfollowedFinding,
 } from "./downloads.ts";
 import type { Target } from "./survey.ts";
 
@@ -24,7 +25,7 @@ export interface PublicHost {
 /** A request that fails for the users of a URL. */
 export interface BrokenPath {
   readonly host: PublicHost;
-  readonly isSlow: boolean;
+  readonly failure: Failure;
   readonly why: string;
   readonly next: string;
 }
@@ -45,8 +46,8 @@ function ownUrlOf({ url, report, local }: PublicHost): string | undefined {
   return local?.ownUrl ?? (port ? `http://${new URL(url).hostname}:${port}` : undefined);
 }
 
-/** No download from a host is begun after this time, milliseconds. */
-const hostMs = 60_000;
+/** No download from a host is begun after a minute, and a second for each target; milliseconds. */
+const hostMs = (targets: number): number => 60_000 + 1000 * targets;
 
 /** What to download. */
 interface Plan {
@@ -64,7 +65,7 @@ async function firstFailure(
   { targets, height, isCurrent }: Plan,
 ): Promise<Pick<Comparison, "target" | "failure"> | undefined> {
   let withheld = 0;
-  const endMs = performance.now() + hostMs;
+  const endMs = performance.now() + hostMs(targets.length);
   for (const target of [...targets, undefined]) {
     if (performance.now() > endMs)
       return {
@@ -102,7 +103,7 @@ export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<Broken
   const limit =
     ownUrlOf(host) === host.url ? undefined : await downloadBurst({ url: host.url, height });
   const why = `the proxy at ${host.url} refuses requests that follow one another quickly: ${limit?.detail}`;
-  return limit && { host, isSlow: true, why, next: rateLimitCure };
+  return limit && { host, failure: { ...limit, kind: "slow" }, why, next: rateLimitCure };
 }
 
 interface Comparison {
@@ -127,7 +128,7 @@ function explain(host: PublicHost, { target, failure, direct, isDirect }: Compar
   const usesSendfile = host.report.health?.usesSendfile === true;
   return {
     host,
-    isSlow: failure.kind === "slow",
+    failure,
     why: `users cannot download ${what}: ${failure.detail}${comparison}`,
     next: ofHost ? hostCure(ofHost) : proxyCure(failure, { isLarge, usesSendfile }),
   };
@@ -135,8 +136,14 @@ function explain(host: PublicHost, { target, failure, direct, isDirect }: Compar
 
 /** One host's word must not fail the check, unless it is the operator's own or no other serves the files. */
 export function brokenPathFinding(
-  { host, isSlow, why, next }: BrokenPath,
+  { host, failure, why, next }: BrokenPath,
   { isVital }: { readonly isVital: boolean },
 ): HealthFinding {
-  return conclusion(isVital && !isSlow ? "downloads-fail" : "url-faulty", why, next, host.name);
+  if (failure.kind === "unfollowed") return unfollowedFinding(host.url, failure);
+  return conclusion(
+    isVital && failure.kind !== "slow" ? "downloads-fail" : "url-faulty",
+    why,
+    next,
+    host.name,
+  );
 }

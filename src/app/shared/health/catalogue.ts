@@ -193,6 +193,7 @@ const conclusionKinds = {
   "releases-differ": ["warning", "reported"],
   "protocol-old": ["warning", "confirmed"],
   "not-probed": ["unknown", "verified"],
+  "lag-unknown": ["note", "verified"],
   "index-unverified": ["note", "verified"],
   "mirror-copying": ["note", "verified"],
   "grant-ending": ["note", "verified"],

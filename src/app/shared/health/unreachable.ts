@@ -11,6 +11,10 @@ export const curesOfAddress: readonly (readonly [RegExp, string])[] = [
     /\b(UNABLE_TO_|(DEPTH_ZERO_)?SELF_SIGNED_CERT)/,
     `make ${proxy} send its whole certificate chain; for a private authority, add it to the system's store, or name its file in SSL_CERT_FILE`,
   ],
+  [
+    /\b(CERT_|CRL_|INVALID_(CA|PURPOSE)|PATH_LENGTH_|ERROR_IN_CERT|ERR_TLS_)|certificate/,
+    `give ${proxy} a valid certificate for a web server`,
+  ],
   [/\b(EPROTO\b|ERR_SSL_)/, `let ${proxy} speak TLS on that port`],
   [
     /\b(ENOTFOUND|EAI_AGAIN)/,
