@@ -235,6 +235,13 @@ describe("check follows the paths of users", () => {
       assert.equal(code, 7);
     });
 
+  test("it requires the index that the marker of a repository implies", async (t) => {
+    await put(at("bare/el9/.smalti-packages/rpm"), "");
+    await net.must("publish", at("bare"), "bare");
+    t.after(() => net.must("rm", "bare", "--max-delete", "100%"));
+    assert.match((await check()).text, /dnf finds no usable repomd.xml in bare\/el9\/repodata/);
+  });
+
   test("it verifies an index with the published key", async () => {
     await net.must("key", "create", "other");
     for (const [name, code] of [

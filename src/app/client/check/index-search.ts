@@ -1,6 +1,7 @@
 // Finds the repositories of apt and dnf in the certified trees. It says where it has not looked.
 
 import { type Entry, isPlainTreeName, noticesTree } from "../../../core/mirror/index.ts";
+import { markerDirectory } from "../../shared/repository-layout/index.ts";
 import { sampleFiles } from "../audit/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
 
@@ -50,6 +51,23 @@ export async function searchIndices(
   return { directories: all.slice(0, max.chosen), partlySearched: [...partly].sort() };
 }
 
+const placesOfFormats = new Map([
+  ["apt", "dists"],
+  ["rpm", "repodata"],
+]);
+
+/** Returns the `dists`, the `repodata` or the flat repository that an entry is, or shows to be needed. */
+function placeOf(path: string, { kind }: Entry): string | undefined {
+  const [directory = "", name = ""] = path.split(/\/(?=[^/]*$)/);
+  if (directory.endsWith(`/${markerDirectory}`)) {
+    const place = placesOfFormats.get(name);
+    return place && directory.slice(0, -markerDirectory.length) + place;
+  }
+  if (name === "dists" || name === "repodata") return kind === "file" ? undefined : path;
+  const isIndex = kind !== "directory" && (name === "Release" || name === "InRelease");
+  return isIndex && !path.includes("/dists/") ? directory : undefined;
+}
+
 class TreeSearch {
   isPartial = false;
   readonly #state: Certified;
@@ -62,22 +80,25 @@ class TreeSearch {
   /** Returns the directories of each repository. */
   async run(tree: string): Promise<readonly (readonly string[])[]> {
     const places = new Set<string>();
-    const onEntry = (path: string, { kind }: Entry): void => {
-      const isFlat = kind !== "directory" && /\/(In)?Release$/.test(path);
-      const isPlace = isFlat || (kind !== "file" && /\/(dists|repodata)$/.test(path));
-      if (isPlace && this.#mayTry()) places.add(isFlat ? path.replace(/\/\w+$/, "") : path);
+    const onEntry = (path: string, entry: Entry): void => {
+      const place = placeOf(path, entry);
+      if (place !== undefined && !places.has(place) && this.#mayTry()) places.add(place);
     };
     const { isEstimate } = await sampleFiles(this.#state.client, this.#state.head.trees, {
       count: 0,
       width: max.width,
       trees: [tree],
       onEntry,
-      isSkipped: (path) => /\/(dists|repodata|pool)$/.test(path),
+      // The packages of an apt repository.
+      isSkipped: (path) => path.endsWith("/pool") && places.has(path.replace(/pool$/, "dists")),
     });
     this.isPartial ||= isEstimate;
     // The usual places are tried even if the search has left them out.
-    for (const place of [`${tree}/dists`, `${tree}/repodata`])
-      if (await entryAt(this.#state, place)) places.add(place);
+    for (const name of ["dists", "repodata", `${markerDirectory}/apt`, `${markerDirectory}/rpm`]) {
+      const entry = await entryAt(this.#state, `${tree}/${name}`);
+      const place = entry && placeOf(`${tree}/${name}`, entry);
+      if (place) places.add(place);
+    }
     return Promise.all(
       [...places].map((place) => (place.endsWith("/dists") ? this.#suitesAt(place, 0) : [place])),
     );

@@ -72,7 +72,7 @@ function missingFindings(directory: string): readonly HealthFinding[] {
     conclusion(
       "index-doubtful",
       `${tool} finds no usable ${name} in ${oneLine(directory, 300)}`,
-      `let the tool that writes ${plain(directory)} generate its indices again, and publish the whole directory; if it is a link, point it at a directory in its tree`,
+      `let the tool that writes ${plain(directory)} generate its indices again, and publish the whole directory; if an update deleted them, undo it: smalti rollback --help; if it is a link, point it at a directory in its tree`,
     ),
   ];
 }
