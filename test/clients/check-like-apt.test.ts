@@ -123,6 +123,9 @@ describe("check agrees with apt", () => {
     await put(join(index, "key.asc"), await readFile(at("key.asc")));
     const fields = `Filename: pool/p.deb\nSize: ${deb.length}\n${hash.toUpperCase()}: ${sha(hash, deb)}\n`;
     await writeIndex(index, drawn, controlOf("p", "1", fields));
+    // A nested suite may lie in another one.
+    if (layout === layouts[1] && !/index|suite/.test(fault))
+      await writeIndex(join(root, "dists/s"), { ...drawn, fault: "none" }, "");
     if (drawn.linksPool) await moveBehindLink(join(root, "pool"), join(root, "store"));
     if (drawn.linksSuite) await moveBehindLink(index, join(root, "snapshots/1"));
     const paths: Readonly<Record<string, string>> = {

@@ -83,7 +83,10 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
   const { servers, height } = hosts;
   const named = nameHosts(network, hosts, options.locals);
   const state = head && { trust, client, head };
-  const silence = await explainSilent(named, state, options.subject);
+  const silence = await explainSilent(named, state, {
+    subject: options.subject,
+    isHalted: hosts.findings.some(({ code }) => code === "publishing-halted"),
+  });
   const deeper = await Promise.all([
     stateFindings(trust, servers, { isPatient: true }),
     servers.length < network.quorum
@@ -142,7 +145,7 @@ function nameHosts(
 async function explainSilent(
   named: readonly NamedObservation[],
   state: (Certified & { readonly trust: EpochTrust }) | undefined,
-  subject: string | undefined,
+  { subject, isHalted }: { readonly subject: string | undefined; readonly isHalted: boolean },
 ): Promise<{
   readonly mirrors: readonly MirrorLag[];
   readonly replace: (findings: readonly HealthFinding[]) => readonly HealthFinding[];
@@ -153,7 +156,7 @@ async function explainSilent(
     const mirror = mayBeStatic && (await staticHead(state.trust, seen.url));
     if (!mirror && !seen.isWriter && seen.local === undefined)
       return explainUnknownUrl(seen, { isVital: seen.url === subject });
-    if (!mirror) return explainLocally(seen).then((finding) => finding && [finding]);
+    if (!mirror) return explainLocally(seen, { isHalted }).then((finding) => finding && [finding]);
     const checked = await checkStaticMirror(mirror, state, { isVital: seen.url === subject });
     mirrors.push(checked.lag);
     return checked.findings;

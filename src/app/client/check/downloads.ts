@@ -12,6 +12,7 @@ import { getAsUser, type UserResponse } from "../audit/index.ts";
 import { type File, type Target, wholeBytesMax } from "./survey.ts";
 
 type FileTarget = Extract<Target, { readonly file: File }>;
+type PageTarget = Exclude<Target, FileTarget>;
 
 /** What is wrong with a response. */
 export interface Failure {
@@ -102,7 +103,7 @@ function statusFailure({ status, start }: UserResponse): Failure {
 
 async function attempt(source: Source, target: Target): Promise<Failure | undefined> {
   const url = `${source.url}/${encodePath(target.path)}`;
-  if (target.kind === "packument") return downloadPackage(source, target.path);
+  if (target.kind === "packument") return downloadPackage(source, target);
   const size = "file" in target ? target.file.size : packumentBytesMax;
   const isLarge = size > limits.packedBlobBytesMax && target.kind === "file";
   const bytesMax = Math.min(size, wholeBytesMax);
@@ -112,7 +113,9 @@ async function attempt(source: Source, target: Target): Promise<Failure | undefi
   const failure =
     "file" in target
       ? judge(response, target)
-      : (judgePage(response) ?? judgeProject(response, target.path));
+      : (judgePage(response) ??
+        judgeProject(response, target.path) ??
+        (await judgeAge(response, source, target)));
   return failure !== undefined && height < source.height && failure.kind !== "slow"
     ? { kind: "stale", detail: `the response is of height ${height}, not ${source.height}` }
     : failure;
@@ -125,6 +128,19 @@ const judgePage = (response: UserResponse): Failure | undefined =>
 function judgeProject({ start }: UserResponse, path: string): Failure | undefined {
   const [word = ""] = path.slice(path.lastIndexOf("/") + 1).split(/\W/);
   return start.toString().toLowerCase().includes(word.toLowerCase()) ? undefined : otherPage;
+}
+
+/** Hosts adapt a page to its request, so its height is compared instead of its bytes. */
+async function judgeAge(
+  { headers }: UserResponse,
+  source: Source,
+  { hasChangedSince }: PageTarget,
+): Promise<Failure | undefined> {
+  const height = Number(headers["smalti-height"]);
+  const isEarlier = Number.isInteger(height) && height > 0 && height < source.height;
+  return isEarlier && (await hasChangedSince(height))
+    ? { kind: "stale", detail: `the response is of height ${height}, not ${source.height}` }
+    : undefined;
 }
 
 const otherPage: Failure = { kind: "altered", detail: "it is another page" };
@@ -172,7 +188,8 @@ function hasWrongChunk(start: Buffer, chunks: Uint8Array = new Uint8Array(0)): b
 }
 
 /** Requests the page of a package as npm does, and then the tarball at the address that it names. */
-async function downloadPackage({ url }: Source, path: string): Promise<Failure | undefined> {
+async function downloadPackage(source: Source, target: PageTarget): Promise<Failure | undefined> {
+  const [{ url }, { path }] = [source, target];
   const spelled = encodePath(path).replace(/\/(?:@|%40)([^/]+)\/([^/]+)$/, "/@$1%2f$2");
   const request = {
     bytesMax: packumentBytesMax,
@@ -181,7 +198,8 @@ async function downloadPackage({ url }: Source, path: string): Promise<Failure |
   };
   const headers = { accept: "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8" };
   const page = await getAsUser(`${url}/${spelled}`, { ...request, headers });
-  if (page.status !== 200) return statusFailure(page);
+  const failure = judgePage(page) ?? (await judgeAge(page, source, target));
+  if (failure !== undefined) return failure;
   if (page.digest === undefined && page.length <= packumentBytesMax)
     return { kind: "slow", detail: "it arrives too slowly" };
   const { versions } = parseLeniently(page.start.toString());

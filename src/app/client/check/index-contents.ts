@@ -22,7 +22,7 @@ interface Listed {
 }
 
 /** `unknown`: it is on another server, or has the right size and no SHA-256. */
-type Presence = "right" | "unknown" | "absent" | "different";
+type Presence = "right" | "unknown" | "absent" | "withheld" | "different";
 type Found = Listed & { readonly path: string; readonly presence: Presence };
 
 async function find(state: Certified, directory: string, listed: Listed): Promise<Found> {
@@ -82,11 +82,19 @@ export async function* contentFaults(state: Certified, index: Index): AsyncGener
   }
   if (release) yield* unlistedFaults(lists.filter(isOfPackages), index);
   if (lists.length > max.lists) yield unverified("it lists too many files to compare them all");
-  const found = await findAll(state, release ? directory : root, lists.slice(0, max.lists));
+  const published = await findAll(state, release ? directory : root, lists.slice(0, max.lists));
+  const found = await Promise.all(
+    published.map(
+      async (one): Promise<Found> =>
+        (await isTakenDown(state, one)) ? { ...one, presence: "withheld" } : one,
+    ),
+  );
   const present = found.filter(isPresent);
   // apt needs each list in only one of its compressions.
   const stems = new Set(present.map(stemOf));
-  const wanted = found.filter((one) => one.presence !== "absent" || !stems.has(stemOf(one)));
+  const wanted = found.filter(
+    (one) => isPresent(one) || one.presence === "different" || !stems.has(stemOf(one)),
+  );
   yield* mismatches(wanted, index, { isTotal: !release || !present.some(isOfPackages) });
   const binaries = present.filter((one) => isOfPackages(one) && !one.name.includes("Sources"));
   const text = await readSome(
@@ -138,6 +146,17 @@ function aptEntry(stanza: string): readonly Listed[] {
   return name === undefined ? [] : [{ name, size, sha256, isNeeded: true }];
 }
 
+async function isTakenDown(state: Certified, { path, sha256 }: Found): Promise<boolean> {
+  const notices = await viewOfState(state.client, state.head).notices();
+  return isDigest(sha256) && (await notices.covering(path, sha256)).length > 0;
+}
+
+const withheld = ({ path, isNeeded }: Found): Fault => ({
+  level: isNeeded ? "refused" : "unverified",
+  why: `it lists ${path}, which is taken down`,
+  next: "publish an index without that file, or lift its takedown; see: smalti takedown ls",
+});
+
 /** A mirror of somebody else's archive may have only a selection of it. Such a mirror has no key of its own. */
 function* mismatches(
   found: readonly Found[],
@@ -152,14 +171,18 @@ function* mismatches(
     const level = isNeeded && isOwn ? "doubtful" : "unverified";
     return { level, why, next: `${next}; after an import of a selection, this is intended` };
   };
-  for (const one of found) {
-    const { path, presence, isNeeded } = one;
-    const why = `it lists ${path}, which has other content`;
-    if (presence === "different") yield { level: isNeeded ? "refused" : "doubtful", why, next };
-    if (presence === "absent") yield absence(one);
-    if (presence === "unknown")
-      yield unverified(`it lists ${path} without a SHA-256, or on another server`);
-  }
+  const faults: Readonly<Record<Presence, (one: Found) => Fault | undefined>> = {
+    right: () => undefined,
+    unknown: ({ path }) => unverified(`it lists ${path} without a SHA-256, or on another server`),
+    absent: absence,
+    withheld,
+    different: ({ path, isNeeded }) => ({
+      level: isNeeded ? "refused" : "doubtful",
+      why: `it lists ${path}, which has other content`,
+      next,
+    }),
+  };
+  yield* found.flatMap((one) => faults[one.presence](one) ?? []);
 }
 
 /** Returns the beginning of a random list that has packages; `undefined` if none can be read. */
@@ -201,15 +224,11 @@ async function* packageFaults(state: Certified, index: Index, text: string): Asy
   const attempts = await Promise.all(basesOf(index).map((base) => findAll(state, base, listed)));
   const isThere = ({ presence }: Found): boolean => presence !== "absent";
   const found = attempts.find((one) => one.some(isThere)) ?? attempts[0] ?? [];
-  const notices = await viewOfState(state.client, state.head).notices();
+  // A suite that lies outside `dists` is reached through a link, from an unknown root.
+  if (root === index.directory && index.text.includes("/binary-") && !found.some(isThere))
+    return yield unverified("its packages lie in no directory above it");
   const wanted: Found[] = [];
-  for (const one of found)
-    if (
-      isThere(one) ||
-      !isDigest(one.sha256) ||
-      (await notices.covering(one.path, one.sha256)).length === 0
-    )
-      wanted.push(one);
+  for (const one of found) if (isThere(one) || !(await isTakenDown(state, one))) wanted.push(one);
   const top = wanted[0]?.path.slice(root.length + 1).split("/", 1)[0];
   const isTotal = !found.some(isThere) && (await entryAt(state, `${root}/${top}`)) === undefined;
   yield* mismatches(wanted, index, { isTotal });

@@ -51,6 +51,8 @@ export async function searchIndices(
   return { directories: all.slice(0, max.chosen), partlySearched: [...partly].sort() };
 }
 
+const listsDirectory = /^(binary-.+|source)$/;
+
 const placesOfFormats = new Map([
   ["apt", "dists"],
   ["rpm", "repodata"],
@@ -111,20 +113,35 @@ class TreeSearch {
   }
 
   /** Returns the suites at or below a path in `dists`. A link that leads nowhere counts as one. */
-  async #suitesAt(path: string, depth: number): Promise<readonly string[]> {
+  async #suitesAt(path: string, depth: number, isInSuite = false): Promise<readonly string[]> {
     if (!this.#mayTry()) return [];
     const entry = await entryAt(this.#state, path);
-    if (entry?.kind !== "directory") return entry ? [] : [path];
+    if (entry?.kind !== "directory") return entry || isInSuite ? [] : [path];
     const entries = await listAt(this.#state, path);
     const has = (pattern: RegExp): boolean => entries.some(({ name }) => pattern.test(name));
-    if (depth > 0 && has(/^(In)?Release$/)) return [path];
-    // This is a component, so its suite has no index.
-    if (depth > 1 && has(/^(binary-.+|source)$/)) return [path.replace(/\/[^/]+$/, "")];
-    const below = entries.filter((one) => one.entry.kind !== "file");
-    const isCut = depth === max.suiteDepth && below.length > 0;
-    this.isPartial ||= isCut || entries.length < entry.count;
-    if (isCut) return [];
-    const suites = below.map(({ name }) => this.#suitesAt(`${path}/${name}`, depth + 1));
+    const isSuite = depth > 0 && has(/^(In)?Release$/);
+    // This is a component, whose suite must have an index.
+    if (!isSuite && depth > 1 && has(listsDirectory))
+      return isInSuite ? [] : [path.replace(/\/[^/]+$/, "")];
+    this.isPartial ||= entries.length < entry.count;
+    const below = entries
+      .filter(
+        ({ name, entry: { kind } }) =>
+          kind !== "file" && name !== "by-hash" && !(isSuite && listsDirectory.test(name)),
+      )
+      .map(({ name }) => `${path}/${name}`);
+    const suites = await this.#suitesAmong(below, depth + 1, isSuite || isInSuite);
+    return isSuite ? [...new Set([path, ...suites])] : suites;
+  }
+
+  async #suitesAmong(
+    paths: readonly string[],
+    depth: number,
+    isInSuite: boolean,
+  ): Promise<readonly string[]> {
+    const isCut = depth > max.suiteDepth && paths.length > 0;
+    this.isPartial ||= isCut;
+    const suites = isCut ? [] : paths.map((path) => this.#suitesAt(path, depth, isInSuite));
     return [...new Set((await Promise.all(suites)).flat())];
   }
 }

@@ -59,8 +59,8 @@ async function whyGpgvRefuses(
 
 /** Returns why the signature of an index does not satisfy the users of its published key. */
 export async function signatureFault(index: Index): Promise<Fault | undefined> {
-  const { signed, rule, release, isManaged, keys } = index;
-  if (signed === undefined) return release || isManaged ? unsignedFault(index) : undefined;
+  const { signed, rule, isManaged, keys } = index;
+  if (signed === undefined) return unsignedFault(index);
   const signer = rule && isSignedByWriters(signed, rule) ? rule : undefined;
   if (keys.length === 0) return signer ? undefined : keylessFault(index);
   const faults: (Omit<Fault, "level"> | undefined)[] = [];
@@ -123,7 +123,13 @@ async function ownKeyFault(
   };
 }
 
-function unsignedFault({ root, rule }: Index): Fault {
+function unsignedFault({ root, rule, release, isManaged }: Index): Fault {
+  if (!release && !isManaged && !rule)
+    return {
+      level: "unverified",
+      why: "it is not signed, so it fails with repo_gpgcheck=1",
+      next: "if its users set that, sign it: gpg --detach-sign --armor repomd.xml",
+    };
   const patterns = signedPatterns(plain(root)).map(shellQuote).join(" ");
   return {
     why: "it is not signed",

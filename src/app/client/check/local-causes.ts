@@ -12,16 +12,14 @@ export interface NamedObservation extends HostObservation {
 }
 
 /** Returns a more exact `host-unreachable` for a host on this machine. */
-export async function explainLocally({
-  name,
-  url,
-  failure = "no response",
-  isWriter,
-  local,
-}: NamedObservation): Promise<HealthFinding | undefined> {
+export async function explainLocally(
+  { name, url, failure = "no response", isWriter, local }: NamedObservation,
+  { isHalted }: { readonly isHalted: boolean },
+): Promise<HealthFinding | undefined> {
   if (local?.nodeKey === undefined) return undefined;
   const { ownUrl } = local;
-  if ((await reportAt(ownUrl, local.nodeKey)) === undefined) {
+  const own = await reportAt(ownUrl, local.nodeKey);
+  if (own === undefined) {
     const { why, next } = await local.explainSilence();
     return conclusion(
       "host-unreachable",
@@ -31,8 +29,14 @@ export async function explainLocally({
     );
   }
   if (url === ownUrl) return undefined;
+  const hasFewLinks = own.health?.symptoms.some(({ code }) => code === "too-few-links");
+  // A change of the committee must be ordered.
+  const announce =
+    isHalted && hasFewLinks
+      ? "list the writers' new addresses as [[peer]] on each host"
+      : `announce the new one: smalti member describe ${name} --http URL --from ${ownUrl}`;
   const moved = isWriter
-    ? `make its [http] listen match that URL again, or announce the new one: smalti member describe ${name} --http URL --from ${ownUrl}`
+    ? `make its [http] listen match that URL again, or ${announce}`
     : "correct its [http] external or [http] listen, and restart it";
   const noProxy = `start the proxy that should listen at that address, or open its port; without a proxy, ${moved}`;
   const next = /^HTTP 50[24]/.test(failure)

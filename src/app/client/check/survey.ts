@@ -29,9 +29,16 @@ export type Target =
       readonly file: File;
       /** The digests of its chunks, which verify a download that is not read to its end. */
       readonly chunks?: Uint8Array | undefined;
+      /** Whether a whole repository is unusable without it. */
+      readonly isRequired?: boolean;
     }
   /** A directory, requested without its final slash; or the page of an npm package. */
-  | { readonly kind: "directory" | "packument"; readonly path: string };
+  | {
+      readonly kind: "directory" | "packument";
+      readonly path: string;
+      /** Whether the page was another one at an earlier height. */
+      readonly hasChangedSince: (height: number) => Promise<boolean>;
+    };
 
 /** What to request, and where the indices of repositories are. */
 export interface Survey {
@@ -97,11 +104,20 @@ function kindsOf(path: string, { size }: File): readonly string[] {
 }
 
 /** The page that pip or npm requests before a file. */
-function pageOf(path: string): Target | undefined {
+function pageOf(state: Certified, path: string): Target | undefined {
   const [, project, name] =
     /^(.*\/simple\/[^/]+)\/index\.html$|^(.*)\/-\/[^/]+\.tgz$/.exec(path) ?? [];
-  if (project !== undefined) return { kind: "directory", path: project };
-  return name === undefined ? undefined : { kind: "packument", path: name };
+  const hasChangedSince = async (height: number): Promise<boolean> => {
+    // The hosts need not keep earlier heights.
+    const head = await state.client.head(height).catch(() => state.head);
+    const file = project ? path : `${name}/index.json`;
+    const [then, now] = await Promise.all(
+      [{ ...state, head }, state].map((one) => entryAt(one, file)),
+    );
+    return now?.kind === "file" && (then?.kind !== "file" || then.digest !== now.digest);
+  };
+  if (project !== undefined) return { kind: "directory", path: project, hasChangedSince };
+  return name === undefined ? undefined : { kind: "packument", path: name, hasChangedSince };
 }
 
 /** Surveys a random part of the trees, whose size does not depend on theirs. Files that are taken down are left out. */
@@ -116,7 +132,7 @@ export async function survey(
     return isPlainTreeName(tree) && tree !== noticesTree && (trees?.includes(tree) ?? true);
   };
   const onFile = (path: string, file: File): void => {
-    const page = pageOf(path);
+    const page = pageOf(state, path);
     if (page) pages?.offer(`${page.kind} ${path.includes("@")}`, page);
     if (path.includes(markerDirectory)) return;
     const chosen = file.size > limits.packedBlobBytesMax ? large : small;
@@ -140,7 +156,7 @@ export async function survey(
   ];
   const notices = await viewOfState(state.client, state.head).notices();
   const targets: Target[] = [];
-  for (const target of new Map(all.map((one) => [one.path, one])).values())
+  for (const target of all.filter(({ path }, i) => all.findIndex((one) => one.path === path) === i))
     if (
       !("file" in target) ||
       (await notices.covering(target.path, target.file.digest)).length === 0
@@ -196,7 +212,7 @@ async function indexTargets(
     const file = isAllowed ? await entryAt(state, path) : undefined;
     if (!isAllowed) partly.add(treeOf(path));
     if (file?.kind !== "file") continue;
-    targets.push({ kind: "file", path, file });
+    targets.push({ kind: "file", path, file, isRequired: true });
     bytes += Math.min(file.size, wholeBytesMax);
   }
   return { targets, indices: { ...search, partlySearched: [...partly].sort() } };

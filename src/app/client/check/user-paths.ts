@@ -60,10 +60,19 @@ interface Plan {
 const request = (source: Source, target: Target | undefined): Promise<Failure | undefined> =>
   target ? download(source, target) : downloadHead(source);
 
+/** No update makes a proxy refuse a path. */
+const mayFollowFromUpdate = ({ kind, detail, hostCode }: Failure): boolean =>
+  kind !== "status" || hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
+
+const mayBeWithheld = (target: Target | undefined, failure: Failure): boolean =>
+  isWithheld(failure) && !(target?.kind === "file" && target.isRequired);
+
 async function firstFailure(
   url: string,
   { targets, height, isCurrent }: Plan,
 ): Promise<Pick<Comparison, "target" | "failure"> | undefined> {
+  const isOutdated = async (target: Target | undefined, failure: Failure): Promise<boolean> =>
+    target !== undefined && mayFollowFromUpdate(failure) && !(await isCurrent(target));
   let withheld = 0;
   const endMs = performance.now() + hostMs(targets.length);
   for (const target of [...targets, undefined]) {
@@ -73,9 +82,9 @@ async function firstFailure(
         failure: { kind: "slow", detail: "the downloads before it took over a minute" },
       };
     const failure = await request({ url, height }, target);
-    if (failure === undefined || (target && !(await isCurrent(target)))) continue;
+    if (failure === undefined || (await isOutdated(target, failure))) continue;
     // An operator may withhold some files.
-    if (!isWithheld(failure) || ++withheld > Math.max(1, targets.length / 2))
+    if (!mayBeWithheld(target, failure) || ++withheld > Math.max(1, targets.length / 2))
       return { target, failure };
   }
   return undefined;
