@@ -40,6 +40,11 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   },
   "committee/changes": { reason: unreleased, neverRun: ["budgetFault"] },
   "committee/three-writers": { reason: unreleased, percentMin: 80 },
+  "mirror/governance/time-reset": {
+    reason: unreleased,
+    neverRun: ["mapValues", "recordTimeReset"],
+    percentMin: 0,
+  },
   "mirror/keys": {
     reason: outside,
     neverRun: ["knownSkips", "checkpoint", "hop", "fileAt", "fileNamed", "fileNames", "shortHash"],
@@ -51,6 +56,11 @@ const exemptions: Readonly<Record<string, Exemption>> = {
   "mirror/stored-values": {
     reason: "only a bug writes such an entry",
     neverRun: ["notReplicated"],
+  },
+  "mirror/time-resets": {
+    reason: unreleased,
+    neverRun: ["encodeTimeReset", "decodeTimeReset"],
+    percentMin: 30,
   },
   "mirror/tree/directory": {
     reason: outside,

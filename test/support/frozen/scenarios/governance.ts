@@ -60,6 +60,13 @@ export const governanceScenarios: Readonly<Record<string, Scenario>> = {
       world.endEpoch();
     },
   },
+  timeResets: {
+    genesis: soleWriter,
+    play(world) {
+      world.change({ kind: "reset-time", timeMs: 1 });
+      world.endEpoch();
+    },
+  },
   boundedRepeats: {
     genesis: soleWriter,
     play(world) {
