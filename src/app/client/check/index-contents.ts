@@ -78,7 +78,9 @@ export async function* contentFaults(state: Certified, index: Index): AsyncGener
     /(Packages|Sources|primary\.xml)[.\w]*$/.test(name);
   if (!lists.some(isOfPackages)) {
     const why = "it lists no packages with a SHA-256 or SHA-512";
-    return yield { level: "refused", why, next: rewriteCure(index) };
+    // Outside `dists`, a signed file of that name need not be an index.
+    const isIndex = root !== directory || /^(SHA\d+|MD5Sum):/m.test(index.text);
+    return yield { level: isIndex ? "refused" : "unverified", why, next: rewriteCure(index) };
   }
   if (release) yield* unlistedFaults(lists.filter(isOfPackages), index);
   if (lists.length > max.lists) yield unverified("it lists too many files to compare them all");
