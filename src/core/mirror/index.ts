@@ -259,6 +259,7 @@ export {
   type NamedEntry,
   sameLeaf,
 } from "./tree/entry.ts";
+export { linkHopsMax, resolveLinkTarget } from "./tree/link-target.ts";
 export type { PathSet } from "./tree/mirrored-set.ts";
 export { MirroredSet } from "./tree/mirrored-set.ts";
 export {
@@ -268,12 +269,10 @@ export {
   isSealedTreeName,
   isStagingTreeName,
   isTreeName,
-  linkHopsMax,
   nameFault,
   parsePath,
   parseTreePath,
   releasedTreeName,
-  resolveLinkTarget,
   sealedTreeName,
   stagingTreeName,
 } from "./tree/path.ts";

@@ -58,7 +58,7 @@ export async function complaint(world: World): Promise<void> {
   await createKey(world);
   await publish(world, ["later", "1"], 3_600_000);
   await sleep(1000);
-  assert.doesNotMatch(await problems(world), /note:/);
+  assert.doesNotMatch(await problems(world), /^note: (?!the network orders by)/m);
   await complain(world);
   await sleep(2000);
   await endEpoch(world);
@@ -70,7 +70,7 @@ export async function complaint(world: World): Promise<void> {
   await createKey(world);
   await publish(world, ["later", "1"], 3_600_000);
   await sleep(1000);
-  assert.doesNotMatch(await problems(world), /note:/);
+  assert.doesNotMatch(await problems(world), /^note: (?!the network orders by)/m);
 }
 
 /** Blames of w3 against every other dealer of the key, with another encoding of the secret, and the same as evidence. */

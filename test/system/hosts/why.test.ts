@@ -192,7 +192,15 @@ test("the relation of two racing updates is symmetric, and agrees with the commi
 test("the whole network is checked, and silent hosts are listed", async () => {
   const { height } = await publishThrough("w0", "checked");
   await net.agree(height);
-  const healthy = { ok: true, verdict: "healthy", height, silent: [], problems: [], notes: [] };
+  const healthy = {
+    ok: true,
+    verdict: "healthy",
+    height,
+    silent: [],
+    mirrors: [],
+    problems: [],
+    notes: [],
+  };
   assert.deepEqual(JSON.parse(await net.must("check", "-o", "json")), healthy);
   await net.host("w3").end("SIGKILL");
   try {

@@ -53,6 +53,7 @@ export async function searchIndices(
 
 const listsDirectory = /^(binary-.+|source)$/;
 
+/** Bound: a constant. */
 const placesOfFormats = new Map([
   ["apt", "dists"],
   ["rpm", "repodata"],
