@@ -35,7 +35,10 @@ export async function clearLastFailure(home: string, tree?: string): Promise<voi
 
 /** Returns an empty text if none is recorded. */
 export async function readLastFailure(home: string, tree?: string): Promise<string> {
-  return oneLine(await readFile(fileIn(home, tree), "utf8").catch(() => ""), lengthMax).trim();
+  const text = await readFile(fileIn(home, tree), "utf8").catch((error: unknown) =>
+    hasCode(error, "ENOENT") ? "" : `its record cannot be read: ${messageOf(error)}`,
+  );
+  return oneLine(text, lengthMax).trim();
 }
 
 /** Reports the imports of a home whose last run has failed. */
