@@ -2,17 +2,12 @@ import type { Command } from "commander";
 import {
   checkNetwork,
   checkStaticMirror,
-  type MirrorLag,
+  emptyCoverage,
   type NetworkReport,
   staticHead,
 } from "../../app/client/check/index.ts";
 import { type LinkedMirror, parseLink } from "../../app/client/links/index.ts";
-import {
-  type EpochTrust,
-  formatAge,
-  internalsOf,
-  type MirrorClient,
-} from "../../app/client/verify/index.ts";
+import { type EpochTrust, internalsOf, type MirrorClient } from "../../app/client/verify/index.ts";
 import {
   findLocalHosts,
   homeFindings,
@@ -23,7 +18,6 @@ import {
 import type { HealthVerdict } from "../../app/shared/health/index.ts";
 import { bySeverity, healthVerdict } from "../../app/shared/health/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import { pc } from "../lib/colours.ts";
 import {
   advanceTrust,
   type CommonOptions,
@@ -33,10 +27,10 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { hostsToShow, runsSoleWriter, withPrivateFindings } from "../lib/known-hosts.ts";
-import { printJson, printLine } from "../lib/output.ts";
-import { findingText } from "../lib/print-findings.ts";
+import { printJson } from "../lib/output.ts";
 import { trustLink } from "../trees/link-trust.ts";
 import { natural } from "../trees/reading.ts";
+import { printReport } from "./check-report.ts";
 
 /** `smalti check`: checks the current health of the whole network. */
 export function checkCommand(program: Command): void {
@@ -68,12 +62,19 @@ async function checkMirror(
 ): Promise<NetworkReport | undefined> {
   const mirror = await staticHead(trust, url);
   if (mirror === undefined) return undefined;
+  const coverage = emptyCoverage();
   const { lag, findings } = await checkStaticMirror(
     mirror,
     { trust, client, head: await internalsOf(client).heads.latest() },
-    { isVital: true, tree: tree?.startsWith("@") ? undefined : tree || undefined },
+    { isVital: true, coverage, tree: tree?.startsWith("@") ? undefined : tree || undefined },
   );
-  return { height: lag.height, silent: [], mirrors: [lag], findings: bySeverity(findings) };
+  return {
+    height: lag.height,
+    silent: [],
+    mirrors: [lag],
+    coverage,
+    findings: bySeverity(findings),
+  };
 }
 
 async function checkAll(
@@ -88,7 +89,13 @@ async function checkAll(
     [publicUrl, config.http.static_mirrors.map((url) => url.replace(/\/+$/, ""))].flat(),
   );
   const shown = subject === undefined ? await hostsToShow(options, trust) : [subject];
-  const isSole = trust.network.writers.length === 1;
+  const { writers } = trust.network;
+  const isSole = writers.length === 1;
+  if (!isSole && writers.every(({ http }) => http === subject))
+    throw new CodedError(
+      "USAGE",
+      "the identity of this network does not cover the addresses of its writers; add --genesis FILE",
+    );
   const report = await checkNetwork({
     trust,
     client,
@@ -120,7 +127,7 @@ async function check(link: string | undefined, flags: CheckFlags, command: Comma
       "--sample concerns the writers; for a static mirror, run: smalti audit URL --sample COUNT",
     );
   const report = ofMirror ?? (await checkAll(options, session));
-  const { height, silent, mirrors, findings } = report;
+  const { height, silent, mirrors, findings, coverage } = report;
   const verdict = healthVerdict(findings);
   const ok = options.strict === true ? verdict === "healthy" : verdict !== "failing";
   if (options.output === "json") {
@@ -131,6 +138,7 @@ async function check(link: string | undefined, flags: CheckFlags, command: Comma
       height,
       silent,
       mirrors,
+      checked: coverage,
       problems,
       notes: findings.filter((one) => !problems.includes(one)),
     });
@@ -156,37 +164,4 @@ function failureOf(
     "INCOMPLETE",
     `the check found ${verdict === "failing" ? "problems in the network" : "warnings or unknowns"}`,
   );
-}
-
-function printReport(
-  verdict: HealthVerdict,
-  { height, mirrors, findings }: NetworkReport,
-  { isMirror, isAlone }: { readonly isMirror: boolean; readonly isAlone: boolean },
-): void {
-  const serves = `${isMirror ? "the mirror" : "a quorum"} serves height ${height}`;
-  const headlines = {
-    healthy: `${pc.green("healthy")}: ${serves}${isMirror ? "" : ", ordering works, and no update is stuck"}`,
-    unknown: `${pc.yellow("not fully checked")}: no fault was found at height ${height}`,
-    degraded: `${pc.yellow("degraded")}: ${serves}, but something needs attention`,
-    failing: `${pc.red("failing")}: downloads fail, updates cannot be published, or data is at risk`,
-  };
-  printLine(headlines[verdict]);
-  for (const lag of mirrors) printLine(lagText(lag));
-  for (const finding of findings) printLine(findingText(finding));
-  const unchecked = isMirror ? "the hosts" : "jobs and backups on other machines, unlisted readers";
-  printLine(pc.dim(`not checked: ${unchecked}, and most files (see: smalti audit URL)`));
-  if (isAlone)
-    printLine(
-      pc.dim(
-        `not checked: the clock, which the only writer shares with this command; it shows ${new Date().toISOString()}`,
-      ),
-    );
-}
-
-function lagText({ url, height, newest, behindS, confirmedS }: MirrorLag): string {
-  const lag =
-    height < newest
-      ? `${newest - height} behind, for ${formatAge(behindS)}`
-      : "the newest that a server proves";
-  return `static mirror ${url}: height ${height}, ${lag}; confirmed ${formatAge(confirmedS)} ago`;
 }

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
 import { createTestnet } from "../../../src/app/host/setup/index.ts";
 import type { HealthFinding } from "../../../src/app/shared/health/index.ts";
+import { dearmour } from "../../../src/app/shared/signatures/index.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { debOf, npmOf } from "../../support/clients/package-files.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
@@ -88,6 +89,32 @@ describe("check follows the paths of users", () => {
 
   test("without a fault, it is healthy", untilHealthy);
 
+  test("it says what it has verified", async () => {
+    const { stdout } = await smalti(["check"], { home: at("w0") });
+    assert.match(
+      stdout,
+      new RegExp(`^checked: a sample of \\d\\d downloads from ${proxy.url}`, "m"),
+    );
+    assert.match(stdout, /^checked: the signature.* of repo\/dists\/\w+\/Release$/m);
+  });
+
+  test("an update during the check excuses a later response, but no earlier one", async (t) => {
+    for (const [height, code, expected] of [
+      [999, 0, /not checked: 1 download from .* changed during the check/],
+      [1, 7, /files\/news: the response is of height 1/],
+    ] as const) {
+      await publish(`before ${height}`);
+      play(t, async ({ url }, response) => {
+        if (url !== "/files/news") return false;
+        await publish(`during ${height}`);
+        return Boolean(response.writeHead(200, { "smalti-height": height }).end("other"));
+      });
+      const checked = await smalti(["check"], { home: at("w0") });
+      assert.match(checked.stdout, expected);
+      assert.equal(checked.code, code);
+    }
+  });
+
   const status = (code: number) => (_: IncomingMessage, response: ServerResponse) =>
     void response.writeHead(code).end();
   const faults = [
@@ -132,6 +159,12 @@ describe("check follows the paths of users", () => {
       /InRelease/,
       (_, response) => void response.writeHead(200, { "smalti-height": 1 }).end("old"),
       /of height 1, not .* → purge the cache/,
+    ],
+    [
+      "a cache keeps an old page for npm",
+      /^\/repo\/@demo%2fthing$/,
+      (_, response) => void response.writeHead(200, { "smalti-height": 1 }).end("{}"),
+      /thing: the response is of height 1, not .* → purge the cache/,
     ],
     [
       "a redirect loops",
@@ -253,6 +286,26 @@ describe("check follows the paths of users", () => {
       const checked = await check();
       assert.equal(checked.code, code, checked.text);
     }
+  });
+
+  test("it fails if key.asc has no armour", async (t) => {
+    const publishKey = async (bytes: string | Uint8Array): Promise<void> => {
+      await put(at("key/key.asc"), bytes);
+      await net.must("publish", at("key"), "repo", "--checksum");
+    };
+    const armoured = await net.must("key", "show", "archive");
+    t.after(() => publishKey(armoured));
+    await publishKey(dearmour(armoured, "PUBLIC KEY BLOCK"));
+    assert.match((await check()).text, /key.asc is no public key in ASCII armour/);
+  });
+
+  test("it fails if a list of packages is taken down", async (t) => {
+    const { stdout } = await net.run("cat", "repo/dists/stable/Release");
+    const [list] = /\S+\/Packages$/m.exec(stdout) ?? [];
+    await net.must("takedown", `repo/dists/stable/${list}`, "--reason", "test");
+    const { text } = await check();
+    t.after(() => net.must("takedown", "lift", "1", "--reason", "test"));
+    assert.match(text, /index-refused.*Packages, which is taken down/);
   });
 
   test("it takes the link of a static mirror, and reports its lag and its faults", async (t) => {

@@ -19,7 +19,8 @@ import { largePath } from "../../support/storage/large-files.ts";
 
 let net: Net;
 before(async () => {
-  net = await startNet({ writers: 4, readers: 0 });
+  // Only the DAG records which blocks a writer had seen.
+  net = await startNet({ writers: 4, readers: 0, consensus: "dag" });
 });
 after(() => net?.stop());
 
@@ -199,9 +200,13 @@ test("the whole network is checked, and silent hosts are listed", async () => {
     silent: [],
     mirrors: [],
     problems: [],
-    notes: [],
   };
-  assert.deepEqual(JSON.parse(await net.must("check", "-o", "json")), healthy);
+  const { checked, notes, ...report } = JSON.parse(await net.must("check", "-o", "json"));
+  assert.deepEqual([report, checked.downloads.length], [healthy, 4]);
+  assert.deepEqual(
+    notes.map(({ code }: { code: string }) => code),
+    ["algorithm-old"],
+  );
   await net.host("w3").end("SIGKILL");
   try {
     const expected = new RegExp(

@@ -29,6 +29,8 @@ const files = {
   [oddName]: Buffer.alloc(0),
 };
 const small = { "app.iso": "small.iso" };
+/** The page tries a second mirror after some seconds, which a busy machine may need for a download. */
+const timeless = { "<a ": "<script>performance.now = () => 0</script><a " };
 
 describe("the page of docs/guides/download-link.md in Chromium", () => {
   let net: Net;
@@ -106,7 +108,7 @@ describe("the page of docs/guides/download-link.md in Chromium", () => {
 
   test("another static mirror continues at the bad chunk", async () => {
     const [liar, honest] = [await mirror({ wrongAt: 3 * MiB + 9 }), await mirror()];
-    await visit([liar.url, honest.url]);
+    await visit([liar.url, honest.url], timeless);
     assert.equal(await saves("app.iso"), "app.iso");
     assert.deepEqual([liar.offsets, honest.offsets, await stagedFiles()], [[0], [3 * MiB], 1]);
   });
@@ -114,7 +116,7 @@ describe("the page of docs/guides/download-link.md in Chromium", () => {
   test("so does a host, and a server that ignores ranges", async () => {
     for (const other of [host, (await mirror({ ignoresRange: true })).url]) {
       const liar = await mirror({ wrongAt: MiB / 2 });
-      await visit([liar.url, other], small);
+      await visit([liar.url, other], { ...small, ...timeless });
       await saves("small.iso");
       assert.deepEqual(liar.offsets, [0]);
     }

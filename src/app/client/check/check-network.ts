@@ -23,6 +23,7 @@ import {
 } from "../verify/index.ts";
 import type { Certified } from "./certified.ts";
 import { copyFindings } from "./copies.ts";
+import { type Coverage, emptyCoverage } from "./coverage.ts";
 import { grantFindings } from "./grant-findings.ts";
 import { indexFindings } from "./indices.ts";
 import { explainLocally, type NamedObservation } from "./local-causes.ts";
@@ -62,6 +63,7 @@ export interface NetworkReport {
   readonly silent: readonly string[];
   readonly mirrors: readonly MirrorLag[];
   readonly findings: readonly HealthFinding[];
+  readonly coverage: Coverage;
 }
 
 /** Probes the hosts, the state that they replicate, and the paths that users take. Throws for a fork or a rollback. */
@@ -83,7 +85,9 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
   const { servers, height } = hosts;
   const named = nameHosts(network, hosts, options.locals);
   const state = head && { trust, client, head };
+  const coverage = emptyCoverage();
   const silence = await explainSilent(named, state, {
+    coverage,
     subject: options.subject,
     isHalted: hosts.findings.some(({ code }) => code === "publishing-halted"),
   });
@@ -96,7 +100,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
         ),
     probed("the heights of readers", () => lostHeights(trust, hosts)),
     uploadFindings(network, servers),
-    state && servers.length > 0 ? contentFindings(state, { hosts, named }, options) : [],
+    state && servers.length > 0 ? contentFindings(state, { hosts, named, coverage }, options) : [],
   ]);
   const silent = named.flatMap(({ name, isWriter, report }) => (isWriter && !report ? name : []));
   const unproven = conclusion(
@@ -107,6 +111,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
   return {
     height,
     silent,
+    coverage,
     mirrors: silence.mirrors,
     findings: bySeverity([
       ...(head === undefined && height > 0 ? [unproven] : []),
@@ -145,7 +150,11 @@ function nameHosts(
 async function explainSilent(
   named: readonly NamedObservation[],
   state: (Certified & { readonly trust: EpochTrust }) | undefined,
-  { subject, isHalted }: { readonly subject: string | undefined; readonly isHalted: boolean },
+  {
+    subject,
+    isHalted,
+    coverage,
+  }: Pick<CheckOptions, "subject"> & { readonly isHalted: boolean; readonly coverage: Coverage },
 ): Promise<{
   readonly mirrors: readonly MirrorLag[];
   readonly replace: (findings: readonly HealthFinding[]) => readonly HealthFinding[];
@@ -157,7 +166,10 @@ async function explainSilent(
     if (!mirror && !seen.isWriter && seen.local === undefined)
       return explainUnknownUrl(seen, { isVital: seen.url === subject });
     if (!mirror) return explainLocally(seen, { isHalted }).then((finding) => finding && [finding]);
-    const checked = await checkStaticMirror(mirror, state, { isVital: seen.url === subject });
+    const checked = await checkStaticMirror(mirror, state, {
+      isVital: seen.url === subject,
+      coverage,
+    });
     mirrors.push(checked.lag);
     return checked.findings;
   };
@@ -182,7 +194,15 @@ async function explainSilent(
 
 async function contentFindings(
   state: Certified & { readonly trust: EpochTrust },
-  { hosts, named }: { readonly hosts: ObservedHosts; readonly named: readonly NamedObservation[] },
+  {
+    hosts,
+    named,
+    coverage,
+  }: {
+    readonly hosts: ObservedHosts;
+    readonly named: readonly NamedObservation[];
+    readonly coverage: Coverage;
+  },
   { sample, subject, keyFindings }: CheckOptions,
 ): Promise<readonly HealthFinding[]> {
   const { trust, client, head } = state;
@@ -191,6 +211,7 @@ async function contentFindings(
     const plan = {
       targets: (await surveyed).targets,
       height: head.height,
+      coverage,
       isCurrent: async (target: Target) =>
         isCurrent({ client, head: await client.newestHead() }, target),
     };
@@ -206,7 +227,7 @@ async function contentFindings(
     probed("content", () => copyFindings(state, { network: trust.network, hosts, sample })),
     probed("downloads", tryDownloads),
     probed("the indices of repositories", async () =>
-      indexFindings(state, (await surveyed).indices),
+      indexFindings(state, (await surveyed).indices, coverage),
     ),
     probed("grants", async () => {
       const policy = await certifiedPolicy(trust, client.servers);

@@ -25,6 +25,8 @@ export interface Failure {
   readonly detail: string;
   /** The error code, if a host wrote the response. */
   readonly hostCode?: string | undefined;
+  /** The height that the response names. */
+  readonly height?: number | undefined;
 }
 
 /** A base URL, and the height that it should serve. */
@@ -116,10 +118,15 @@ async function attempt(source: Source, target: Target): Promise<Failure | undefi
       : (judgePage(response) ??
         judgeProject(response, target.path) ??
         (await judgeAge(response, source, target)));
-  return failure !== undefined && height < source.height && failure.kind !== "slow"
-    ? { kind: "stale", detail: `the response is of height ${height}, not ${source.height}` }
-    : failure;
+  if (failure === undefined || failure.kind === "slow" || Number.isNaN(height)) return failure;
+  return height < source.height ? staleFailure(height, source) : { ...failure, height };
 }
+
+const staleFailure = (height: number, source: Source): Failure => ({
+  kind: "stale",
+  detail: `the response is of height ${height}, not ${source.height}`,
+  height,
+});
 
 const judgePage = (response: UserResponse): Failure | undefined =>
   response.status === 200 ? undefined : statusFailure(response);
@@ -138,9 +145,7 @@ async function judgeAge(
 ): Promise<Failure | undefined> {
   const height = Number(headers["smalti-height"]);
   const isEarlier = Number.isInteger(height) && height > 0 && height < source.height;
-  return isEarlier && (await hasChangedSince(height))
-    ? { kind: "stale", detail: `the response is of height ${height}, not ${source.height}` }
-    : undefined;
+  return isEarlier && (await hasChangedSince(height)) ? staleFailure(height, source) : undefined;
 }
 
 const otherPage: Failure = { kind: "altered", detail: "it is another page" };

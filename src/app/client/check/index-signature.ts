@@ -66,7 +66,8 @@ export async function signatureFault(index: Index): Promise<Fault | undefined> {
   const faults: (Omit<Fault, "level"> | undefined)[] = [];
   for (const key of keys)
     faults.push(
-      await (signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index)),
+      armourFault(key, index) ??
+        (await (signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index))),
     );
   return faultOfKeys(faults, isManaged);
 }
@@ -80,6 +81,19 @@ function faultOfKeys(
   if (fault === undefined) return undefined;
   if (isManaged) return { ...fault, level: "refused" };
   return faults.every(Boolean) ? { ...fault, level: "doubtful" } : undefined;
+}
+
+/** gpgv reads both forms of a key. dnf reads only the armoured one, and so does apt in a file named `*.asc`. */
+function armourFault(
+  { path, bytes }: KeyFile,
+  { release }: Index,
+): Omit<Fault, "level"> | undefined {
+  if ((release && !path.endsWith(".asc")) || bytes.includes("BEGIN PGP PUBLIC KEY BLOCK"))
+    return undefined;
+  return {
+    why: `${path} is no public key in ASCII armour`,
+    next: `publish the output of gpg --armor --export KEY as ${plain(path)}`,
+  };
 }
 
 function keylessFault({ rule, root }: Index): Fault {

@@ -4,4 +4,5 @@
  */
 
 export { checkNetwork, type NetworkReport } from "./check-network.ts";
+export { type Coverage, emptyCoverage, type SkipReason } from "./coverage.ts";
 export { checkStaticMirror, type MirrorLag, staticHead } from "./static-mirror.ts";

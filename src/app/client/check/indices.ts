@@ -7,6 +7,7 @@ import { signedAtMs } from "../../shared/signatures/index.ts";
 import { certifiedRules, probed } from "../health/index.ts";
 import type { EpochTrust } from "../verify/index.ts";
 import type { Certified } from "./certified.ts";
+import type { Coverage } from "./coverage.ts";
 import { contentFaults } from "./index-contents.ts";
 import {
   type Fault,
@@ -39,6 +40,7 @@ const levels = {
 export async function indexFindings(
   state: Certified & { readonly trust: EpochTrust },
   { directories, partlySearched }: IndexSearch,
+  coverage: Coverage,
 ): Promise<readonly HealthFinding[]> {
   const unsearched = partlySearched.length === 0 ? [] : [unsearchedFinding(partlySearched)];
   if (directories.length === 0) return unsearched;
@@ -49,7 +51,10 @@ export async function indexFindings(
     const found = await probed(oneLine(directory, 200), async () => {
       if (performance.now() > endMs) throw new CodedError("TOO_SLOW", "there is no time left");
       const index = await readIndex(state, directory, rules);
-      return index ? judge(state, index) : missingFindings(directory);
+      if (index === undefined) return missingFindings(directory);
+      const faults = await judge(state, index);
+      if (faults.length === 0) coverage.indices.push(index.path);
+      return faults;
     });
     for (const finding of found) findings.getOrInsert(`${finding.code} ${finding.next}`, finding);
   }

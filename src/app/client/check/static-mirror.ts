@@ -13,7 +13,8 @@ import { probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
 import type { Certified } from "./certified.ts";
-import { download, type Failure, type Source, unfollowedFinding } from "./downloads.ts";
+import { type Coverage, countDownloads, type DownloadCount, skip } from "./coverage.ts";
+import { download, type Failure, unfollowedFinding } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
 import { isCurrent, survey, type Target } from "./survey.ts";
 
@@ -71,11 +72,18 @@ export async function explainUnknownUrl(
   return [conclusion(code, why, next, url)];
 }
 
+interface MirrorCheck {
+  /** Whether the user has asked about this mirror. Its indices are then checked too. */
+  readonly isVital: boolean;
+  readonly tree?: string | undefined;
+  readonly coverage: Coverage;
+}
+
 /** Measures a mirror's lag, and downloads from it. `newest` may be the mirror's own state. */
 export async function checkStaticMirror(
   mirror: StaticMirror,
   newest: Certified & { readonly trust: EpochTrust },
-  { isVital, tree }: { readonly isVital: boolean; readonly tree?: string | undefined },
+  { isVital, tree, coverage }: MirrorCheck,
 ): Promise<{ readonly lag: MirrorLag; readonly findings: readonly HealthFinding[] }> {
   const { url, head } = mirror;
   const lag = await measureLag(mirror, newest);
@@ -90,13 +98,10 @@ export async function checkStaticMirror(
   }
   const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
     const { targets, indices } = await survey(own, tree ? [tree] : mirror.trees);
-    for (const target of targets) {
-      const failure = await downloadExported({ url, height: head.height }, target);
-      // An exporter writes the files of a state before its proof.
-      if (failure === undefined || !(await isCurrent(await latest(newest), target))) continue;
-      return [downloadFinding(url, target, failure, code)];
-    }
-    return isVital ? indexFindings({ ...own, trust: newest.trust }, indices) : [];
+    const count = countDownloads(coverage, url);
+    const failed = await firstFailure(targets.filter(isExported), { count, head, newest });
+    if (failed) return [downloadFinding(url, failed.target, failed.failure, code)];
+    return isVital ? indexFindings({ ...own, trust: newest.trust }, indices, coverage) : [];
   };
   const findings = [
     ...lagFindings(lag, code),
@@ -104,6 +109,26 @@ export async function checkStaticMirror(
     ...(await probed(url, tryDownloads)),
   ];
   return { lag, findings };
+}
+
+async function firstFailure(
+  targets: readonly Target[],
+  {
+    count,
+    head,
+    newest,
+  }: { readonly count: DownloadCount; readonly head: VerifiedHead; readonly newest: Certified },
+): Promise<{ readonly target: Target; readonly failure: Failure } | undefined> {
+  for (const target of targets) {
+    const failure = await download({ url: count.url, height: head.height }, target);
+    // An exporter writes pages for npm only with `--external`.
+    if (failure && target.kind === "packument" && failure.kind !== "address") continue;
+    if (failure === undefined) count.verified++;
+    // It writes the files of a state before its proof.
+    else if (await isCurrent(await latest(newest), target)) return { target, failure };
+    else skip(count, "changed");
+  }
+  return undefined;
 }
 
 const unknownLag = (url: string): HealthFinding =>
@@ -125,12 +150,8 @@ function downloadFinding(
   return conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url);
 }
 
-/** An exporter keeps deleted files for a while, and writes pages for npm only with `--external`. */
-async function downloadExported(source: Source, target: Target): Promise<Failure | undefined> {
-  if (target.kind === "deleted" || target.kind === "directory") return undefined;
-  const failure = await download(source, target);
-  return target.kind === "file" || failure?.kind === "address" ? failure : undefined;
-}
+/** An exporter keeps deleted files for a while, and a web server need not list directories. */
+const isExported = ({ kind }: Target): boolean => kind === "file" || kind === "packument";
 
 async function latest({ client }: Certified): Promise<Certified> {
   return { client, head: await internalsOf(client).heads.latest() };

@@ -4,6 +4,13 @@ import type { HealthFinding, LocalHost, SelfReport } from "../../shared/health/i
 import { conclusion, observation, oneLine } from "../../shared/health/index.ts";
 import { hostCure, proxyCure, rateLimitCure } from "./blame.ts";
 import {
+  type Coverage,
+  countDownloads,
+  type DownloadCount,
+  type SkipReason,
+  skip,
+} from "./coverage.ts";
+import {
   download,
   downloadBurst,
   downloadHead,
@@ -53,6 +60,7 @@ const hostMs = (targets: number): number => 60_000 + 1000 * targets;
 interface Plan {
   readonly targets: readonly Target[];
   readonly height: number;
+  readonly coverage: Coverage;
   /** Whether no update has changed a target since that height. */
   readonly isCurrent: (target: Target) => Promise<boolean>;
 }
@@ -60,35 +68,40 @@ interface Plan {
 const request = (source: Source, target: Target | undefined): Promise<Failure | undefined> =>
   target ? download(source, target) : downloadHead(source);
 
-/** No update makes a proxy refuse a path. */
-const mayFollowFromUpdate = ({ kind, detail, hostCode }: Failure): boolean =>
-  kind !== "status" || hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
+/** No update makes a proxy refuse a path, or explains a response from an earlier height. */
+function mayFollowFromUpdate(failure: Failure, surveyed: number): boolean {
+  const { kind, detail, hostCode, height = surveyed } = failure;
+  if (height < surveyed) return false;
+  return kind !== "status" || hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
+}
 
-const mayBeWithheld = (target: Target | undefined, failure: Failure): boolean =>
-  isWithheld(failure) && !(target?.kind === "file" && target.isRequired);
+const mayBeWithheld = (target: Target, failure: Failure): boolean =>
+  isWithheld(failure) && !(target.kind === "file" && target.isRequired);
 
 async function firstFailure(
-  url: string,
+  count: DownloadCount,
   { targets, height, isCurrent }: Plan,
 ): Promise<Pick<Comparison, "target" | "failure"> | undefined> {
-  const isOutdated = async (target: Target | undefined, failure: Failure): Promise<boolean> =>
-    target !== undefined && mayFollowFromUpdate(failure) && !(await isCurrent(target));
-  let withheld = 0;
-  const endMs = performance.now() + hostMs(targets.length);
-  for (const target of [...targets, undefined]) {
-    if (performance.now() > endMs)
-      return {
-        target,
-        failure: { kind: "slow", detail: "the downloads before it took over a minute" },
-      };
-    const failure = await request({ url, height }, target);
-    if (failure === undefined || (await isOutdated(target, failure))) continue;
+  const excuse = async (target: Target, failure: Failure): Promise<SkipReason | undefined> => {
+    if (mayFollowFromUpdate(failure, height) && !(await isCurrent(target))) return "changed";
     // An operator may withhold some files.
-    if (!mayBeWithheld(target, failure) || ++withheld > Math.max(1, targets.length / 2))
-      return { target, failure };
+    const isFew = (count.skipped.withheld ?? 0) + 1 <= Math.max(1, targets.length / 2);
+    return isFew && mayBeWithheld(target, failure) ? "withheld" : undefined;
+  };
+  const source = { url: count.url, height };
+  const endMs = performance.now() + hostMs(targets.length);
+  for (const target of targets) {
+    const failure = performance.now() > endMs ? outOfTime : await download(source, target);
+    const reason = failure && (await excuse(target, failure));
+    if (reason !== undefined) skip(count, reason);
+    else if (failure === undefined) count.verified++;
+    else return { target, failure };
   }
-  return undefined;
+  const failure = await downloadHead(source);
+  return failure && { target: undefined, failure };
 }
+
+const outOfTime: Failure = { kind: "slow", detail: "the downloads before it took over a minute" };
 
 /** Repeats a request that has failed on the host's own port. */
 async function compare(
@@ -106,8 +119,9 @@ export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<Broken
   const { height } = plan;
   // A cache may have kept the status too.
   const own = host.local && (await reportAt(host.local.ownUrl, host.report.nodeKey));
-  if ((own ?? host.report).height < height) return undefined;
-  const failed = await firstFailure(host.url, plan);
+  const count = countDownloads(plan.coverage, host.url);
+  if ((own ?? host.report).height < height) return void skip(count, "behind", plan.targets.length);
+  const failed = await firstFailure(count, plan);
   if (failed !== undefined) return compare(host, { ...failed, height });
   const limit =
     ownUrlOf(host) === host.url ? undefined : await downloadBurst({ url: host.url, height });

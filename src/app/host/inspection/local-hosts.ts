@@ -66,7 +66,15 @@ export async function homeFindings(directory: string): Promise<readonly HealthFi
       ];
     }
   };
-  return (await Promise.all((await homesAt(directory)).map(examine))).flat();
+  const found = await Promise.all((await homesAt(directory)).map(examine));
+  return [...(await unlistedFindings(directory)), ...found.flat()];
+}
+
+async function unlistedFindings(directory: string): Promise<readonly HealthFinding[]> {
+  const error: unknown = await readdir(directory).then(() => undefined, Object);
+  if (error === undefined || hasCode(error, "ENOENT")) return [];
+  const why = `the hosts and imports of ${directory} were not checked: ${messageOf(error)}`;
+  return [conclusion("not-probed", why, "run this command as the user of that home")];
 }
 
 /** The committee identifies writers. A host that does not respond has a finding already. */

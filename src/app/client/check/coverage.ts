@@ -1,0 +1,34 @@
+/** What a check has verified. Its verdict claims nothing else. The probes add to it while they run. */
+export interface Coverage {
+  /** Bound: the URLs that are checked. */
+  readonly downloads: DownloadCount[];
+  /** The paths of the indices that have passed every test. Bound: `searchIndices`. */
+  readonly indices: string[];
+}
+
+/** The sample downloads from one URL. */
+export interface DownloadCount {
+  readonly url: string;
+  /** The responses that agreed with the certified state. */
+  verified: number;
+  /** Why the other targets have no result, and how many they are. */
+  readonly skipped: Partial<Record<SkipReason, number>>;
+}
+
+/** `changed`: by an update during the check. `behind`: the host lacks the height. `withheld`: by its operator. */
+export type SkipReason = "changed" | "behind" | "withheld";
+
+/** Returns the coverage of a check that has not begun. */
+export const emptyCoverage = (): Coverage => ({ downloads: [], indices: [] });
+
+/** Begins to count the downloads from a URL. */
+export function countDownloads({ downloads }: Coverage, url: string): DownloadCount {
+  const count = { url, verified: 0, skipped: {} };
+  downloads.push(count);
+  return count;
+}
+
+/** Counts targets that have no result. */
+export function skip({ skipped }: DownloadCount, reason: SkipReason, targets = 1): void {
+  skipped[reason] = (skipped[reason] ?? 0) + targets;
+}
