@@ -745,8 +745,8 @@ export const gateMutants = [
     test: "core/mirror/grants",
   },
   {
-    file: "cli/threshold-keys/key-commands.js",
-    find: "await isDropped(request, options, trust)",
+    file: "app/client/administration/key-creation.js",
+    find: "await isDropped(request, sources)",
     put: "false",
     says: "key import waits for a key that was dropped",
     test: "walk/secrets",
@@ -860,7 +860,7 @@ export const gateMutants = [
     title: "does not print a revoked key",
   },
   {
-    file: "cli/threshold-keys/threshold-keys.js",
+    file: "app/client/administration/threshold-keys.js",
     find: "isPatient: true",
     put: "isPatient: false",
     says: "an administrator reads the policy of the quickest writer",

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
  * The `smalti` command line. Read `command-table.ts` first: it lists every command with its module. A new command needs its
- * own file and one row there. `run.ts` loads and runs a command, `help.ts` formats `--help`, and `failure.ts` prints errors.
+ * own file and one row there. `run.ts` loads and runs a command, `help.ts` formats `--help`, and `lib/failure.ts` prints errors.
  *
  * - `trees/`: publishing, importing, reading and embargoes.
  * - `hosts/`: creating, running and maintaining a host; the genesis; the demo. `serve/`: `smalti serve`.

@@ -1,4 +1,4 @@
-import { reportFailure } from "./failure.ts";
+import { reportFailure } from "./lib/failure.ts";
 import { parse } from "./program.ts";
 import { repoCommands } from "./repositories/repo-commands.ts";
 

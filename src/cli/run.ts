@@ -18,7 +18,7 @@ export async function run(args: readonly string[]): Promise<void> {
     await parse(args, command === undefined ? addHelp : await command.load());
   } catch (error) {
     // Imported lazily: it loads most of the client, which help and usage errors do not need.
-    const { reportFailure } = await import("./failure.ts");
+    const { reportFailure } = await import("./lib/failure.ts");
     process.exitCode = await reportFailure(error);
   }
 }

@@ -4,11 +4,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";
+import { splitDelay } from "../../src/app/client/import-run/repeat.ts";
 import { allCommands, commandFor, commandTable } from "../../src/cli/command-table.ts";
 import { addHelp, helpText, topicText } from "../../src/cli/help.ts";
 import { exitCodes } from "../../src/cli/lib/exit-codes.ts";
-import { withSigners } from "../../src/cli/members/change.ts";
-import { splitDelay } from "../../src/cli/trees/import-command.ts";
+import { withSigners } from "../../src/cli/lib/signers.ts";
 import { cliPage } from "../support/cli-page.ts";
 
 async function programOf(commands = allCommands): Promise<Command> {

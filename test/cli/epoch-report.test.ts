@@ -1,8 +1,8 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { newestReport } from "../../src/app/client/administration/newest-report.ts";
 import type { EpochReport } from "../../src/app/shared/api/index.ts";
-import { newestReport } from "../../src/cli/members/epoch-report.ts";
 
 const report = (epoch: number, nowMs: number, proposals: readonly string[] = []) =>
   ({ configuration: { epoch }, nowMs, proposals }) as unknown as EpochReport;

@@ -1,8 +1,8 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { buildSigningRule } from "../../src/app/client/administration/key-rules.ts";
 import { overrides } from "../../src/app/client/health/rule-faults.ts";
-import { buildSigningRule } from "../../src/cli/threshold-keys/key-rules.ts";
 import { defined } from "../../src/core/base/index.ts";
 import { readRule } from "../../src/core/mirror/index.ts";
 

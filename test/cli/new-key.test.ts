@@ -5,7 +5,7 @@ import {
   type KeyRequest,
   refuseRepeat,
   waitingText,
-} from "../../src/cli/threshold-keys/new-key.ts";
+} from "../../src/app/client/administration/new-key.ts";
 import { parsePrivateKey } from "../../src/cli/threshold-keys/private-key-formats.ts";
 import { newKey } from "../../src/io/files/index.ts";
 

@@ -222,7 +222,10 @@ const stories = {
 };
 
 // Loading a module takes real time, in which the simulated one would go on.
-await Promise.all([...allCommands.map(({ load }) => load()), import("../../src/cli/failure.ts")]);
+await Promise.all([
+  ...allCommands.map(({ load }) => load()),
+  import("../../src/cli/lib/failure.ts"),
+]);
 const failure = await simulated.play(1, async () => {
   const host = await SoleHost.found();
   for (const files of [past, present]) await host.publish("t", files);

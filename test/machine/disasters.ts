@@ -16,7 +16,10 @@ import { World } from "../walk/world.ts";
 import { simulated } from "./ground.ts";
 
 // Loading a module takes real time, in which the simulated one would go on.
-await Promise.all([...allCommands.map(({ load }) => load()), import("../../src/cli/failure.ts")]);
+await Promise.all([
+  ...allCommands.map(({ load }) => load()),
+  import("../../src/cli/lib/failure.ts"),
+]);
 
 async function publish(world: World, host: string, text: string): Promise<void> {
   const directory = await world.tree(new Map([["file", text]]));

@@ -90,5 +90,8 @@ async function recover(host: SoleHost, isDone: boolean): Promise<void> {
 }
 
 // Loading a module takes real time, in which the simulated one would go on.
-await Promise.all([...allCommands.map(({ load }) => load()), import("../../src/cli/failure.ts")]);
+await Promise.all([
+  ...allCommands.map(({ load }) => load()),
+  import("../../src/cli/lib/failure.ts"),
+]);
 process.exit((await simulated.play(1, loop)) === 0 ? 0 : 1);

@@ -39,10 +39,10 @@ await Promise.all([
   import("tar/parse"),
   import("yauzl"),
   import("../../src/app/client/update/repository-check.ts"),
-  import("../../src/cli/failure.ts"),
+  import("../../src/cli/lib/failure.ts"),
   import("../../src/app/client/changes/own-signatures.ts"),
   import("../../src/app/client/changes/linked-signatures.ts"),
-  import("../../src/cli/threshold-keys/signing-obstacles.ts"),
+  import("../../src/cli/trees/signing-obstacles.ts"),
   import("../../testing/faults/index.ts"),
 ]);
 

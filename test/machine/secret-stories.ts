@@ -17,8 +17,8 @@ await Promise.all([
   ...allCommands.map(({ load }) => load()),
   import("../../src/app/client/changes/own-signatures.ts"),
   import("../../src/app/client/changes/linked-signatures.ts"),
-  import("../../src/cli/threshold-keys/signing-obstacles.ts"),
-  import("../../src/cli/failure.ts"),
+  import("../../src/cli/trees/signing-obstacles.ts"),
+  import("../../src/cli/lib/failure.ts"),
 ]);
 const failure = await simulated.play(1, async () => {
   const version = {

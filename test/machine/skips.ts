@@ -19,7 +19,7 @@ import { simulated } from "./ground.ts";
 await Promise.all([
   ...allCommands.map(({ load }) => load()),
   import("../../src/app/shared/import/index.ts"),
-  import("../../src/cli/failure.ts"),
+  import("../../src/cli/lib/failure.ts"),
   import("../../testing/faults/index.ts"),
 ]);
 

@@ -231,7 +231,10 @@ function canDelay(route: string, tactic: string, usualMs: number): boolean {
 }
 
 // Loading a module takes real time, in which the simulated one would go on.
-await Promise.all([...allCommands.map(({ load }) => load()), import("../../src/cli/failure.ts")]);
+await Promise.all([
+  ...allCommands.map(({ load }) => load()),
+  import("../../src/cli/lib/failure.ts"),
+]);
 await simulated.play(1, async () => {
   const world = await World.start({ seed: 1, consensus: "pbft" }, simulated);
   limitAllDownlinks(linkBytesPerMs);

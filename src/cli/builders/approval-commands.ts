@@ -16,8 +16,8 @@ import {
 } from "../../core/mirror/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import { type CommonOptions, loadRoleKey, selectServers } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { loadNewestTrust } from "../members/change.ts";
 
 export async function showPending(options: CommonOptions): Promise<void> {
   const trust = await loadNewestTrust(options);

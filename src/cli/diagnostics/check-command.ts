@@ -28,8 +28,8 @@ import {
 } from "../lib/context.ts";
 import { hostsToShow, runsSoleWriter, withPrivateFindings } from "../lib/known-hosts.ts";
 import { printJson } from "../lib/output.ts";
+import { natural } from "../lib/value-flags.ts";
 import { trustLink } from "../trees/link-trust.ts";
-import { natural } from "../trees/reading.ts";
 import { printReport } from "./check-report.ts";
 
 /** `smalti check`: checks the current health of the whole network. */

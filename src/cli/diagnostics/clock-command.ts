@@ -6,8 +6,8 @@ import type { TimeInterval } from "../../core/time/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, withOutput, withTrust } from "../lib/context.ts";
 import { runsSoleWriter } from "../lib/known-hosts.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
-import { loadNewestTrust } from "../members/change.ts";
 
 interface ClockOptions extends CommonOptions {
   readonly report?: string;

@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { fetchEpochReport } from "../../app/client/administration/index.ts";
 import type { Explanation, Reason } from "../../app/client/health/index.ts";
 import {
   certifiedRules,
@@ -25,9 +26,9 @@ import { CodedError, hasCode, isDigest, messageOf } from "../../core/base/index.
 import { releasedTreeName } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
+import { loadNewestTrust, sourcesOf } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
-import { fetchEpochReport, loadNewestTrust } from "../members/change.ts";
 
 /** `smalti why`: explains what an update, a change, a tree or a register is waiting for. */
 export function whyCommand(program: Command): void {
@@ -216,7 +217,7 @@ async function explainChange(
   trust: EpochTrust,
   options: CommonOptions,
 ): Promise<Explanation | undefined> {
-  const { proposals, planned, joining, nowMs } = await fetchEpochReport(options, trust);
+  const { proposals, planned, joining, nowMs } = await fetchEpochReport(sourcesOf(options, trust));
   const proposal = proposals.find(({ id }) => id.startsWith(text));
   if (proposal !== undefined) {
     const hours = Math.max(0, (proposal.untilMs - nowMs) / 3_600_000).toFixed(1);

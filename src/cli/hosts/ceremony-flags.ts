@@ -6,7 +6,7 @@ import { isPublicKey, limits, type PublicKey } from "../../core/base/index.ts";
 import { secondsFlag } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import { futureTime } from "../lib/time-flag.ts";
-import { endpointFlag } from "../trees/reading.ts";
+import { endpointFlag } from "../lib/value-flags.ts";
 
 /** Options of a ceremony: a command that several operators run at the same time, to agree on a value. */
 export interface CeremonyFlags {

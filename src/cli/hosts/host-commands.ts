@@ -18,7 +18,7 @@ import { loadKeyFile } from "../../io/files/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { withRules } from "../lib/protocol-flag.ts";
-import { natural } from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
 import { runHost } from "./run-host.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 import { consensusHelp, parseCommitRule, refuseUnreachable } from "./write-genesis.ts";

@@ -27,9 +27,9 @@ import {
   withHome,
   withOutput,
 } from "../lib/context.ts";
+import { type HostLabels, labelFlag } from "../lib/label-flag.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { checkUrlFlag } from "../lib/url-flag.ts";
-import { type HostLabels, labelFlag } from "../members/change.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
 /** `smalti init`: creates a host's home directory. */

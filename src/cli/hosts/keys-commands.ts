@@ -22,7 +22,7 @@ import {
 } from "../../io/files/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { natural } from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
 
 /** `smalti keys`: creates and lists keys, and splits one into shares. */
 export function keysCommands(program: Command): void {

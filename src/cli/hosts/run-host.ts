@@ -27,7 +27,7 @@ export async function runHost(home: string, task: Task = async () => undefined):
     await clearLastFailure(home);
   } catch (error) {
     await recordLastFailure(home, error);
-    const { reportFailure } = await import("../failure.ts");
+    const { reportFailure } = await import("../lib/failure.ts");
     await whenLogIdle();
     process.exitCode = await reportFailure(error);
   }

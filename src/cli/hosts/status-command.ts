@@ -23,11 +23,11 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { hostsToShow, withPrivateFindings } from "../lib/known-hosts.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { findingText } from "../lib/print-findings.ts";
 import { protocolLines, targetVersion } from "../lib/protocol-text.ts";
-import { loadNewestTrust } from "../members/change.ts";
-import { crawlHosts, drawOverlay } from "../members/overlay-view.ts";
+import { crawlHosts, drawOverlay } from "./overlay-view.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
 /** `smalti status`: the state of several hosts side by side. */

@@ -7,3 +7,9 @@ export function parsePastedKey(text: string): PublicKey {
   if (isPublicKey(key)) return key;
   throw new ConfigError("USAGE", `${text.trim()} is not a public key (64 hex digits)`);
 }
+
+/** Parses public keys for commander, one per argument. */
+export const publicKeyFlag = (
+  text: string,
+  previous: readonly PublicKey[] = [],
+): readonly PublicKey[] => [...previous, parsePastedKey(text)];

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Command } from "commander";
 import * as v from "valibot";
+import { fetchEpochReport, fetchSelectable } from "../../app/client/administration/index.ts";
 import { secretFindings } from "../../app/client/health/index.ts";
 import { type EpochReport, readProtocolStatus } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
@@ -24,23 +25,15 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
+import { type HostLabels, labelFlag } from "../lib/label-flag.ts";
+import { loadNewestTrust, loadTrustToShow, sourcesOf } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { proposeChange, signProposedChange } from "../lib/propose-change.ts";
+import { publicKeyFlag } from "../lib/public-key.ts";
+import { type SignerOptions, withSigners } from "../lib/signers.ts";
 import { checkUrlFlag } from "../lib/url-flag.ts";
 import { addMember } from "./add-member.ts";
-import {
-  fetchEpochReport,
-  fetchSelectable,
-  findMember,
-  type HostLabels,
-  labelFlag,
-  loadNewestTrust,
-  loadTrustToShow,
-  proposeChange,
-  publicKeyFlag,
-  type SignerOptions,
-  signProposedChange,
-  withSigners,
-} from "./change.ts";
+import { findMember } from "./find-member.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 import { refoundCommand } from "./refound-commands.ts";
 import { resetTimeCommand } from "./reset-time-command.ts";
@@ -135,7 +128,7 @@ async function describe(text: string, options: DescribeOptions): Promise<void> {
   const labels = { ...member.labels, ...Object.fromEntries(label) };
   const { nodeKey } = member;
   // The report is not verified, so its values must not be signed.
-  const { next } = await fetchEpochReport(options, trust);
+  const { next } = await fetchEpochReport(sourcesOf(options, trust));
   const planned = "configuration" in next ? next.configuration.members : [];
   const description = (one: typeof member): string =>
     JSON.stringify([one.address, one.http, labelNames.map((name) => one.labels?.[name])]);
@@ -151,7 +144,7 @@ async function withdraw(text: string, options: SignerOptions): Promise<void> {
   const changes = await fetchSelectable(
     text,
     ({ planned, proposals }) => [...planned, ...proposals],
-    { trust, options },
+    sourcesOf(options, trust),
   );
   const { id } = findByIdPrefix(changes, text, {
     idOf: (change) => change.id,
@@ -184,7 +177,7 @@ async function list(options: CommonOptions): Promise<void> {
 }
 
 async function showPlan(options: CommonOptions): Promise<void> {
-  const report = await fetchEpochReport(options, await loadTrustToShow(options));
+  const report = await fetchEpochReport(sourcesOf(options, await loadTrustToShow(options)));
   if (options.output === "json") return printJson(report);
   printLine(`as reported by ${report.host} (not verified)`);
   printChanges(report);
@@ -417,7 +410,7 @@ async function changeAdministrators(
 
 async function showEpoch(options: CommonOptions): Promise<void> {
   const trust = await loadTrustToShow(options);
-  const report = await fetchEpochReport(options, trust);
+  const report = await fetchEpochReport(sourcesOf(options, trust));
   const { lines, notReady } = await protocolOverview(report, trust, options);
   if (options.output === "json")
     return printJson({

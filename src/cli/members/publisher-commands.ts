@@ -1,11 +1,10 @@
 import type { Command } from "commander";
+import { fetchPolicy } from "../../app/client/administration/index.ts";
 import { changePublisher } from "../../app/client/publish/index.ts";
-import { requestAny } from "../../app/client/verify/index.ts";
-import { call, policyReportEndpoint } from "../../app/shared/api/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits, type PublicKey, shellQuote } from "../../core/base/index.ts";
 import { isTreePattern, type Policy } from "../../core/mirror/index.ts";
-import type { Trust } from "../../core/proof/index.ts";
 import { approve, showPending } from "../builders/approval-commands.ts";
 import {
   type CommonOptions,
@@ -15,11 +14,12 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
+import { loadNewestTrust, loadTrustToShow, sourcesOf } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { parsePastedKey } from "../lib/public-key.ts";
+import { proposeWithKeys } from "../lib/propose-change.ts";
+import { parsePastedKey, publicKeyFlag } from "../lib/public-key.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
-import { natural } from "../trees/reading.ts";
-import { loadNewestTrust, loadTrustToShow, proposeWithKeys, publicKeyFlag } from "./change.ts";
+import { natural } from "../lib/value-flags.ts";
 
 interface RightsOptions extends CommonOptions {
   readonly name: string;
@@ -84,7 +84,7 @@ export function publisherCommands(program: Command): void {
 
 async function list(options: CommonOptions): Promise<void> {
   const trust = await loadTrustToShow(options);
-  const policy = await fetchPolicy(options, trust);
+  const policy = await fetchPolicy(sourcesOf(options, trust));
   if (options.output === "json") return printJson(policy);
   printTable(
     ["name", "trees", "per hour", "until", "signatures", "key"],
@@ -101,21 +101,13 @@ async function list(options: CommonOptions): Promise<void> {
   );
 }
 
-/** Requests the policy from any server. It is not verified. */
-async function fetchPolicy(options: CommonOptions, trust: Trust): Promise<Policy> {
-  const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
-    call(server, policyReportEndpoint, {}, { signal }),
-  );
-  return response;
-}
-
 /** Warns about the rights that a grant removes: its trees replace those that the key had before. */
 async function warnOfLostRights(
   [key, trees]: readonly [PublicKey, readonly string[]],
   options: RightsOptions,
-  trust: Trust,
+  trust: EpochTrust,
 ): Promise<void> {
-  const policy = await fetchPolicy(options, trust).catch(() => undefined);
+  const policy = await fetchPolicy(sourcesOf(options, trust)).catch(() => undefined);
   const before = policy?.publishers.find((publisher) => publisher.key === key);
   const lost = before?.trees.filter((tree) => !trees.includes(tree)) ?? [];
   if (trees.length === 0 && policy !== undefined && before === undefined)

@@ -11,9 +11,9 @@ import {
   thresholdSystem,
 } from "../../core/quorum/index.ts";
 import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
-import { natural } from "../trees/reading.ts";
-import { loadNewestTrust } from "./change.ts";
+import { natural } from "../lib/value-flags.ts";
 
 const systems = { threshold: thresholdSystem, grid: gridSystem, "m-grid": mGridSystem } as const;
 const kinds = ["dissemination", "masking", "opaque"] as const;

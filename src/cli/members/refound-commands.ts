@@ -25,8 +25,9 @@ import {
   withHome,
   withTrust,
 } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
-import { loadAdministratorKeys, loadNewestTrust, withSigners } from "./change.ts";
+import { loadAdministratorKeys, withSigners } from "../lib/signers.ts";
 import { appliedDocument, documentFile, signDocument } from "./refound-document.ts";
 import { allServers, pollWriters, type RefoundOptions } from "./refound-draft.ts";
 import { secretsLostWith } from "./refound-losses.ts";

@@ -16,7 +16,7 @@ import {
 } from "../../core/proof/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
 import { printStderr } from "../lib/output.ts";
-import { findMember } from "./change.ts";
+import { findMember } from "./find-member.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 import { refoundInCeremony } from "./refound-ceremony.ts";
 import {

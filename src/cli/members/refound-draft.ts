@@ -26,7 +26,8 @@ import type { LoadedKey } from "../../io/files/index.ts";
 import type { CeremonyFlags } from "../hosts/ceremony-flags.ts";
 import { selectServers } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
-import { findMember, type SignerOptions } from "./change.ts";
+import type { SignerOptions } from "../lib/signers.ts";
+import { findMember } from "./find-member.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 
 export interface RefoundOptions extends SignerOptions, Partial<CeremonyFlags> {

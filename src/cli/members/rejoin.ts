@@ -2,6 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { foundingHeight, provenSplit } from "../../app/client/administration/index.ts";
 import { exportTree } from "../../app/client/copy/index.ts";
 import {
   ApprovalNeededError,
@@ -14,7 +15,6 @@ import {
   MirrorClient,
   type NoticeBoard,
   NotKeptError,
-  requestAny,
 } from "../../app/client/verify/index.ts";
 import { viewOfState } from "../../app/client/view/index.ts";
 import {
@@ -39,9 +39,8 @@ import type { Trust } from "../../core/proof/index.ts";
 import { networkAfterSplit, type SplitGroup } from "../../core/split/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { exitCodes } from "../lib/exit-codes.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
-import { loadNewestTrust } from "./change.ts";
-import { provenSplit } from "./splits-report.ts";
 
 /** `smalti split rejoin`: submits to this group what the other one published since the split. */
 export async function rejoin(options: CommonOptions & { readonly other: string }): Promise<void> {
@@ -75,22 +74,6 @@ export async function rejoin(options: CommonOptions & { readonly other: string }
   printTable(
     ["their height", "tree", "update", "outcome here"],
     rows.map(({ height, tree, id, outcome }) => [String(height), tree, id.slice(0, 16), outcome]),
-  );
-}
-
-/** Returns the height with which this group began, from its founding document. */
-async function foundingHeight(trust: Trust, writers: readonly string[]): Promise<number> {
-  const found = await requestAny(writers, async (writer, signal) => {
-    const { groups } = await call(writer, splitsEndpoint, {}, { signal });
-    for (const split of groups.map((row) => provenSplit(row, trust)))
-      if (split.ok && split.value.group.group === trust.network.group)
-        return split.value.group.plan.parent.height;
-    throw new CodedError("NOT_FOUND", "it does not show the document");
-  }).catch(() => undefined);
-  if (found !== undefined) return found.response;
-  throw new CodedError(
-    "NO_SERVER",
-    "no writer shows the founding document of this group; name a founder with --from",
   );
 }
 

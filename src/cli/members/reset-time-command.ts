@@ -2,7 +2,9 @@ import type { Command } from "commander";
 import { readClocks } from "../../app/client/verify/index.ts";
 import { parseTime } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import { loadNewestTrust, proposeChange, type SignerOptions, withSigners } from "./change.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
+import { proposeChange } from "../lib/propose-change.ts";
+import { type SignerOptions, withSigners } from "../lib/signers.ts";
 
 /** How far the stated time may be from the clocks, milliseconds. */
 const toleranceMs = 15 * 60_000;

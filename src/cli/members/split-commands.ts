@@ -1,5 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
+import { provenSplit, type Split } from "../../app/client/administration/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
 import {
@@ -27,10 +28,9 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { loadNewestTrust } from "./change.ts";
 import { rejoin } from "./rejoin.ts";
-import { provenSplit, type Split } from "./splits-report.ts";
 
 /** Commands for the worst case: no side has a quorum any more, and each operator chooses a group to continue with. */
 export function splitCommands(program: Command): void {

@@ -1,5 +1,10 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Command } from "commander";
+import {
+  fetchEpochReport,
+  fetchEpochReports,
+  newRecord,
+} from "../../app/client/administration/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import type { EpochReport } from "../../app/shared/api/index.ts";
 import { ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
@@ -7,17 +12,10 @@ import { CodedError, fromBase64, hasRule } from "../../core/base/index.ts";
 import { type CommitteeChange, missingSignatures } from "../../core/committee/index.ts";
 import { signChange, signProposed } from "../../core/mirror/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
+import { loadNewestTrust, sourcesOf } from "../lib/newest-trust.ts";
 import { printJson, printLine } from "../lib/output.ts";
-import {
-  fetchEpochReport,
-  fetchEpochReports,
-  loadAdministratorKeys,
-  loadNewestTrust,
-  newRecord,
-  type SignerOptions,
-  submitSigned,
-  withSigners,
-} from "./change.ts";
+import { submitSigned } from "../lib/propose-change.ts";
+import { loadAdministratorKeys, type SignerOptions, withSigners } from "../lib/signers.ts";
 import { confirmedVersions, upgrade, type Versions } from "./upgrade-command.ts";
 import { readProposal } from "./upgrade-proposal.ts";
 
@@ -70,7 +68,7 @@ interface NetworkState extends Versions {
 async function fetchState(flags: SwitchFlags): Promise<NetworkState> {
   const trust = await loadNewestTrust(flags);
   const { configuration, faults } = trust.network;
-  const reports = await fetchEpochReports({ ...flags, from: writersOf(trust) }, trust);
+  const reports = await fetchEpochReports(sourcesOf({ ...flags, from: writersOf(trust) }, trust));
   if (reports.length <= faults.f)
     throw new CodedError(
       "NO_QUORUM",
@@ -132,7 +130,7 @@ async function sign(
 ): Promise<boolean> {
   const { group, configuration } = trust.network;
   const signers = keys.map(({ signer }) => signer);
-  const { proposals } = await fetchEpochReport(options, trust);
+  const { proposals } = await fetchEpochReport(sourcesOf(options, trust));
   const [proposed] = proposals.flatMap(({ record, signers: earlier }) => {
     const signed = signProposed(fromBase64(record) ?? new Uint8Array(0), { group, signers });
     const isSame =
@@ -142,7 +140,7 @@ async function sign(
     return isSame ? { signed: signed.value, earlier } : [];
   });
   const { signed, earlier } = proposed ?? {
-    signed: signChange(await newRecord(change, trust, options), signers),
+    signed: signChange(await newRecord(change, sourcesOf(options, trust)), signers),
     earlier: [],
   };
   const own = keys.map(({ publicKey }) => publicKey);

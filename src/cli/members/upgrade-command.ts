@@ -1,4 +1,9 @@
 import { type Command, Option } from "commander";
+import {
+  fetchEpochReports,
+  newestReport,
+  newRecord,
+} from "../../app/client/administration/index.ts";
 import { fetchListedMirrors } from "../../app/client/health/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { type EpochReport, readProtocolStatus } from "../../app/shared/api/index.ts";
@@ -18,19 +23,12 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
+import { loadNewestTrust, sourcesOf } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
+import { submitSigned } from "../lib/propose-change.ts";
 import { protocolFlag } from "../lib/protocol-flag.ts";
 import { plannedUpgradeText, protocolLines, targetVersion } from "../lib/protocol-text.ts";
-import {
-  fetchEpochReports,
-  loadAdministratorKeys,
-  loadNewestTrust,
-  newRecord,
-  type SignerOptions,
-  submitSigned,
-  withKeyAlias,
-} from "./change.ts";
-import { newestReport } from "./epoch-report.ts";
+import { loadAdministratorKeys, type SignerOptions, withKeyAlias } from "../lib/signers.ts";
 import { readProposal, writeProposal } from "./upgrade-proposal.ts";
 import {
   addressConflicts,
@@ -81,7 +79,7 @@ export async function upgrade(options: UpgradeFlags): Promise<boolean> {
   const proposal =
     options.proposal === undefined ? undefined : await readProposal(options.proposal, trust);
   const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
-  const reports = await fetchEpochReports(options, trust);
+  const reports = await fetchEpochReports(sourcesOf(options, trust));
   if (reportIfUpgraded(confirmedVersions(reports, trust), version, options)) return true;
   const report = defined(newestReport(reports, trust.network.faults.f), "a server has responded");
   const keys = await loadUpgradeKeys(options, trust);
@@ -90,7 +88,10 @@ export async function upgrade(options: UpgradeFlags): Promise<boolean> {
   const release = protocolVersions.newestSince;
   const unsigned =
     proposal?.signed ??
-    signChange(await newRecord({ kind: "upgrade", version, release, support }, trust, options), []);
+    signChange(
+      await newRecord({ kind: "upgrade", version, release, support }, sourcesOf(options, trust)),
+      [],
+    );
   if (proposal !== undefined)
     printStderr(
       `signing: ${changeText(proposal.upgrade)}; valid until ${new Date(unsigned.record.untilMs).toISOString()}`,

@@ -1,3 +1,4 @@
+import { requestEpochReport } from "../../app/client/administration/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { configurationFault } from "../../app/host/config/index.ts";
 import { call, protocolsEndpoint, statusReleaseEndpoint } from "../../app/shared/api/index.ts";
@@ -10,7 +11,6 @@ import {
   type ProtocolSupport,
   supportersOf,
 } from "../../core/committee/index.ts";
-import { requestEpochReport } from "./change.ts";
 
 /** One server's report of whether it supports a protocol version. */
 export interface HostReadiness {

@@ -34,9 +34,9 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printEvent, printJson, printLine, printTable } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
-import { loadNewestTrust } from "../members/change.ts";
 
 interface SetOptions extends CommonOptions, PrivateKeysFlag {
   readonly receipt?: string;

@@ -53,8 +53,9 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { loadNewestTrust, proposeWithKeys } from "../members/change.ts";
+import { proposeWithKeys } from "../lib/propose-change.ts";
 import { forkCommand } from "./fork-command.ts";
 
 /** `smalti opinion`: the hosts' opinions of one another, which are the output of their failure detectors. */

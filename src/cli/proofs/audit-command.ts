@@ -14,7 +14,7 @@ import {
 } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
-import { natural } from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
 
 interface AuditFlags extends CommonOptions {
   readonly sample: number;

@@ -15,7 +15,7 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { printEvent, printLine } from "../lib/output.ts";
-import { natural } from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
 
 interface ConsoleFlags extends CommonOptions {
   readonly port?: number;

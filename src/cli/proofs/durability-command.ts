@@ -13,7 +13,7 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
-import { natural } from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
 
 interface DurabilityOptions extends CommonOptions {
   readonly copies: number;

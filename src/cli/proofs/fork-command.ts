@@ -5,8 +5,8 @@ import { auditFork } from "../../app/host/fsck/index.ts";
 import { judge } from "../../core/accountability/index.ts";
 import { assert, CodedError } from "../../core/base/index.ts";
 import { type CommonOptions, withOutput, withTrust } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine } from "../lib/output.ts";
-import { loadNewestTrust } from "../members/change.ts";
 
 /** `smalti evidence fork`: collects proofs from the logs of hosts that disagree. */
 export function forkCommand(evidence: Command): void {

@@ -22,12 +22,8 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
-import {
-  fetchRequestedHead,
-  natural,
-  type ReadOptions,
-  withReadOptions,
-} from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
+import { fetchRequestedHead, type ReadOptions, withReadOptions } from "../trees/reading.ts";
 
 /** `smalti proof make|show|check`: proofs that can be checked without a network. */
 export function proofCommands(program: Command): void {

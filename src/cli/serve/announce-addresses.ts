@@ -1,10 +1,12 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { fetchEpochReport } from "../../app/client/administration/index.ts";
 import { shellQuote } from "../../core/base/index.ts";
 import type { CommonOptions } from "../lib/context.ts";
+import { loadNewestTrust, sourcesOf } from "../lib/newest-trust.ts";
 import { printStderr } from "../lib/output.ts";
+import { proposeAndCheck } from "../lib/propose-change.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
-import { fetchEpochReport, loadNewestTrust, proposeAndCheck } from "../members/change.ts";
 import type { PreparedHome } from "./prepare-home.ts";
 
 /**
@@ -24,7 +26,7 @@ export async function announceAddresses(
   if (address === member.address && http === member.http) return;
   const key = join(home.keysDirectory, "administrator.json");
   const isAlone = members.length === 1 && threshold === 1 && existsSync(key);
-  if (!isAlone || (await fetchEpochReport(options, trust)).planned.length > 0)
+  if (!isAlone || (await fetchEpochReport(sourcesOf(options, trust))).planned.length > 0)
     return printStderr(
       `warning: the committee lists this writer at ${member.http} and ${member.address}; to change that from the next epoch on: smalti member describe ${name} --http ${shellQuote(http)} --address ${shellQuote(address)}${repeatedFlags(options)}`,
     );

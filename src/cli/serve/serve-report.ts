@@ -1,8 +1,8 @@
 import { formatLink } from "../../app/shared/genesis/index.ts";
 import type { Network } from "../../core/committee/index.ts";
-import { reportFailure } from "../failure.ts";
 import { isLoopback } from "../hosts/loopback.ts";
 import { warnIfWeak } from "../hosts/weak-committee.ts";
+import { reportFailure } from "../lib/failure.ts";
 import { printLine, printStderr } from "../lib/output.ts";
 import { type Addresses, publicUrl } from "./addresses.ts";
 

@@ -1,4 +1,5 @@
 import { join } from "node:path";
+import { fetchKeyByName } from "../../app/client/administration/index.ts";
 import { certifiedPolicy } from "../../app/client/publish/index.ts";
 import { type PackageFolder, RepositoryFiles } from "../../app/client/repository/index.ts";
 import { folderUpdate } from "../../app/client/update/index.ts";
@@ -9,11 +10,11 @@ import type { KeyRule } from "../../core/mirror/index.ts";
 import { isCovered, signingRules } from "../../core/mirror/index.ts";
 import type { CommonOptions } from "../lib/context.ts";
 import { homeDirectory, openClient, selectServers } from "../lib/context.ts";
+import { loadNewestTrust, sourcesOf } from "../lib/newest-trust.ts";
 import { printLine, printStderr } from "../lib/output.ts";
-import { loadNewestTrust } from "../members/change.ts";
+import { repeatedFlags } from "../lib/repeated-flags.ts";
 import { create, sign } from "../threshold-keys/key-commands.ts";
 import { formatPublicKey } from "../threshold-keys/key-show.ts";
-import { fetchKeyByName } from "../threshold-keys/threshold-keys.ts";
 import type { PublishFlags } from "../trees/publish-commands.ts";
 import { runUpdate } from "../trees/run-update.ts";
 
@@ -87,7 +88,11 @@ async function fetchPublicKey(
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<string> {
-  const { publicKey: key } = await fetchKeyByName(name, options, trust);
+  const { publicKey: key } = await fetchKeyByName(
+    name,
+    sourcesOf(options, trust),
+    repeatedFlags(options, "signWith"),
+  );
   const shown = { ...options, as: "openpgp" } as const;
   return formatPublicKey({ name, key, publicKey: fromHex(key) }, shown, trust);
 }

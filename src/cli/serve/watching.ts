@@ -14,8 +14,8 @@ import {
 } from "../../app/client/watch/index.ts";
 import { recordLastFailure } from "../../app/host/inspection/index.ts";
 import { hasCode } from "../../core/base/index.ts";
-import { reportFailure } from "../failure.ts";
 import { homeDirectory, stateDirectory } from "../lib/context.ts";
+import { reportFailure } from "../lib/failure.ts";
 import { printStderr } from "../lib/output.ts";
 import type { PublishFlags } from "../trees/publish-commands.ts";
 import { reportRetry } from "./serve-report.ts";

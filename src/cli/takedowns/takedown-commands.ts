@@ -1,7 +1,8 @@
 import { type Command, Option } from "commander";
 import { withOutput, withTrust } from "../lib/context.ts";
 import { gpgKeyOption } from "../lib/gpg-key-flag.ts";
-import { heightFlag, maxAgeOption, natural } from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
+import { heightFlag, maxAgeOption } from "../trees/reading.ts";
 import { listNotices } from "./list-notices.ts";
 import { acceptNotice, liftLocally, takeDownLocally } from "./local-takedowns.ts";
 import { liftNotices, takeDown } from "./order-notice.ts";

@@ -1,12 +1,16 @@
+import {
+  fetchKeyRows,
+  fetchPolicyKeys,
+  patternJson,
+  patternText,
+} from "../../app/client/administration/index.ts";
 import type { SecretFinding } from "../../app/client/health/index.ts";
 import { embargoFindings, keyFindings, lostInSplit } from "../../app/client/health/index.ts";
 import { noRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
+import { loadTrustToShow, sourcesOf } from "../lib/newest-trust.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
-import { loadTrustToShow } from "../members/change.ts";
-import { patternJson, patternText } from "./key-rules.ts";
 import { warnOfWholeKeys } from "./sole-holder.ts";
-import { fetchKeyRows, fetchPolicyKeys } from "./threshold-keys.ts";
 
 /** The problem states of a generated key and their labels, worst first. */
 const states = [
@@ -24,8 +28,8 @@ function stateText(findings: readonly Pick<SecretFinding, "kind">[]): string {
 export async function listKeys(options: CommonOptions): Promise<void> {
   const trust = await loadTrustToShow(options);
   const sources = { network: trust.network, servers: selectServers(options, trust) };
-  const keys = await fetchPolicyKeys(options, trust);
-  const rows = await fetchKeyRows(options, trust);
+  const keys = await fetchPolicyKeys(sourcesOf(options, trust));
+  const rows = await fetchKeyRows(sourcesOf(options, trust));
   const findings = [
     ...(await keyFindings(sources)),
     ...(await lostInSplit(keys, { ...sources, enough: 1 })),

@@ -1,27 +1,20 @@
-import { setTimeout as sleep } from "node:timers/promises";
-import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
-import { call, thresholdKeysEndpoint } from "../../app/shared/api/index.ts";
-import { ServerError } from "../../app/shared/http/index.ts";
 import {
-  certificateMessage,
+  fetchKeyByName,
+  fetchKeyId,
+  fetchSelfSignature,
+} from "../../app/client/administration/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
+import {
   fingerprintOf,
   openpgpKey,
   publicKeyFormatters,
 } from "../../app/shared/signatures/index.ts";
-import {
-  CodedError,
-  fromBase64,
-  fromHex,
-  messageOf,
-  type PublicKey,
-  toHex,
-} from "../../core/base/index.ts";
+import { CodedError, fromBase64, fromHex, type PublicKey, toHex } from "../../core/base/index.ts";
 import { logRule, type SignatureForm } from "../../core/mirror/index.ts";
-import { type CommonOptions, selectServers } from "../lib/context.ts";
+import type { CommonOptions } from "../lib/context.ts";
+import { loadNewestTrust, sourcesOf } from "../lib/newest-trust.ts";
 import { printStderr } from "../lib/output.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
-import { loadNewestTrust } from "../members/change.ts";
-import { fetchKeyByName } from "./threshold-keys.ts";
 
 /** How to install the public key, for each format. */
 const installHints: Readonly<Record<SignatureForm | "log", (name: string) => string>> = {
@@ -45,7 +38,11 @@ export async function showKey(
   options: CommonOptions & { readonly as: SignatureForm | "log" },
 ): Promise<void> {
   const trust = await loadNewestTrust(options);
-  const { publicKey: key, patterns } = await fetchKeyByName(name, options, trust);
+  const { publicKey: key, patterns } = await fetchKeyByName(
+    name,
+    sourcesOf(options, trust),
+    repeatedFlags(options, "signWith"),
+  );
   if (options.as === "log" && !patterns.includes(logRule))
     throw new CodedError(
       "NOT_FOUND",
@@ -70,81 +67,16 @@ export async function formatPublicKey(
   if (options.as === "log")
     return publicKeyFormatters.note({ name: trust.network.origin, publicKey });
   if (options.as === "openpgp" || options.as === "pacman") {
-    const { createdS, certificate } = await fetchSelfSignature(key, options, trust);
+    const { createdS, certificate } = await fetchSelfSignature(key, sourcesOf(options, trust));
     const identity = { name, publicKey, createdS };
     printStderr(`fingerprint: ${toHex(fingerprintOf(identity)).toUpperCase()}`);
     return openpgpKey(identity, certificate);
   }
-  const keyId = fromBase64(await fetchKeyId(key, options, trust));
+  const keyId = fromBase64(await fetchKeyId(key, sourcesOf(options, trust)));
   const isKnown = keyId?.length === 8;
   return publicKeyFormatters[options.as]({
     name,
     publicKey,
     ...(isKnown ? { number: keyId } : {}),
   });
-}
-
-/**
- * Fetches the key id by which minisign and signify find an imported key. It has no proof, so `f + 1` servers must agree
- * on it.
- */
-async function fetchKeyId(
-  key: PublicKey,
-  options: CommonOptions,
-  trust: EpochTrust,
-): Promise<string> {
-  const responses = await requestQuorum(selectServers(options, trust), async (server, signal) => {
-    const { keys: rows } = await call(server, thresholdKeysEndpoint, {}, { signal });
-    return rows.find((row) => row.publicKey === key)?.number ?? "";
-  });
-  const enough = Math.min(trust.network.faults.f + 1, responses.length);
-  const agreed = responses.find(
-    (response) => responses.filter((other) => other === response).length >= enough,
-  );
-  if (agreed !== undefined) return agreed;
-  throw new CodedError(
-    "NO_QUORUM",
-    "the servers disagree about this key's id; try other servers with --from",
-  );
-}
-
-/** A new key signs itself within moments. */
-const selfSignature = {
-  attempts: 100,
-  pauseMs: 200,
-  missing: "the writers have not created the key's self-signature yet",
-};
-
-async function fetchSelfSignature(
-  ...request: Parameters<typeof requestSelfSignature>
-): ReturnType<typeof requestSelfSignature> {
-  for (let attempt = 1; ; attempt++, await sleep(selfSignature.pauseMs))
-    try {
-      return await requestSelfSignature(...request);
-    } catch (error) {
-      if (attempt === selfSignature.attempts || !messageOf(error).includes(selfSignature.missing))
-        throw error;
-    }
-}
-
-/** Requests the key's OpenPGP self-signature. The key itself verifies it, so any server can supply it. */
-async function requestSelfSignature(
-  key: PublicKey,
-  options: CommonOptions,
-  trust: EpochTrust,
-): Promise<{ readonly createdS: number; readonly certificate: Uint8Array }> {
-  const { response } = await requestAny(selectServers(options, trust), async (server, signal) => {
-    const { keys: rows } = await call(server, thresholdKeysEndpoint, {}, { signal });
-    const {
-      name = "",
-      createdS = 0,
-      certificate = "",
-    } = rows.find((row) => row.publicKey === key) ?? {};
-    const signature = fromBase64(certificate);
-    const message = certificateMessage({ name, publicKey: fromHex(key), createdS });
-    if (signature !== undefined && trust.verifier.verify(key, message, signature))
-      return { createdS, certificate: signature };
-    throw new ServerError(server, 200, "NOT_FOUND", selfSignature.missing);
-  });
-  return response;
 }

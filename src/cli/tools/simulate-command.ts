@@ -25,7 +25,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { protocolVersions } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { natural } from "../trees/reading.ts";
+import { natural } from "../lib/value-flags.ts";
 
 interface Options {
   readonly seed: number;

@@ -18,8 +18,8 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
+import { loadNewestTrust } from "../lib/newest-trust.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { loadNewestTrust } from "../members/change.ts";
 
 /** `smalti embargo`: releases that are mirrored in encrypted form, and published at a set time. */
 export function embargoCommands(program: Command): void {

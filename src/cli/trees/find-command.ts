@@ -8,11 +8,11 @@ import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint, type LocationHint } from "../../app/shared/api/index.ts";
 import { CodedError, codeOf, type Digest, isDigest, shellQuote } from "../../core/base/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
-import { printBuilders } from "../builders/builder-names.ts";
-import { fetchFileBuilders } from "../builders/file-builders.ts";
+import { printBuilders } from "../lib/builder-names.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient } from "../lib/context.ts";
 import { exitCodes, printJson, printLine } from "../lib/output.ts";
+import { fetchFileBuilders } from "./file-builders.ts";
 import { fetchRequestedHead, type ReadOptions, withReadOptions } from "./reading.ts";
 
 /** A path that contains a file now, or did up to a height. */

@@ -21,10 +21,11 @@ import {
 } from "../lib/context.ts";
 import { loadLogWitnessFlag, logWitnessOption } from "../lib/log-witness-flag.ts";
 import { printEvent, printLine, printStderr, surviveOutputErrors } from "../lib/output.ts";
+import { endpointFlag } from "../lib/value-flags.ts";
 import { type CacheFlags, cacheOptions, withCacheFlags } from "./light-cache-flags.ts";
 import { trustLink } from "./link-trust.ts";
 import { openLinkTarget } from "./open-target.ts";
-import { endpointFlag, maxAgeOption } from "./reading.ts";
+import { maxAgeOption } from "./reading.ts";
 
 interface LightFlags extends CommonOptions, CacheFlags {
   readonly listen: string;

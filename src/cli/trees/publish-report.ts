@@ -6,7 +6,7 @@ import type {
   WitnessStatus,
 } from "../../app/client/publish/index.ts";
 import { bytesText } from "../../core/base/index.ts";
-import { printBuilders } from "../builders/builder-names.ts";
+import { printBuilders } from "../lib/builder-names.ts";
 import { pc } from "../lib/colours.ts";
 import type { CommonOptions } from "../lib/context.ts";
 import { printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";

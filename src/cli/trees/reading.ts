@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, Option } from "commander";
 import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { selectState } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
@@ -71,17 +71,4 @@ export function diffPath(
   if (before === undefined) return [{ kind: "A", path }];
   if (after === undefined) return [{ kind: "D", path }];
   return sameLeaf(before, after) ? [] : [{ kind: "M", path }];
-}
-
-/** Parses `host:port` for commander. Throws InvalidArgumentError. */
-export function endpointFlag(text: string): string {
-  if (!/^(\[[0-9a-fA-F:]+\]|[^:\s]+):\d{1,5}$/.test(text))
-    throw new InvalidArgumentError("Expected host:port, for example 127.0.0.1:8888.");
-  return text;
-}
-
-/** Parses a whole number for commander. Throws InvalidArgumentError. */
-export function natural(text: string): number {
-  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError("Expected a whole number.");
-  return Number(text);
 }

@@ -76,7 +76,7 @@ export async function runUpdate(update: TreeUpdate, flags: UpdateFlags): Promise
     },
     withRelease: async (release, send) => {
       // Imported lazily: it loads the threshold-signing code, which other updates do not need.
-      await (await import("../threshold-keys/signing-obstacles.ts")).warnIfUnsignable(release);
+      await (await import("./signing-obstacles.ts")).warnIfUnsignable(release);
       return withTemporaryDirectory("an encrypted copy of the changed files", send);
     },
   };

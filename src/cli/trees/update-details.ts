@@ -18,7 +18,7 @@ import {
   signedSource,
 } from "../../core/mirror/index.ts";
 import type { VerifiedReceipt } from "../../core/proof/index.ts";
-import { buildersText } from "../builders/builder-names.ts";
+import { buildersText } from "../lib/builder-names.ts";
 
 /** Counting stops after about this many changes of one height. */
 const countedChangesMax = 50_000;

@@ -17,7 +17,7 @@ import { CodedError } from "../../core/base/index.ts";
 import type { Difference } from "../../core/mirror/index.ts";
 import { verifyReceipt } from "../../core/proof/index.ts";
 import { readUserText } from "../../io/files/index.ts";
-import { printBuilders } from "../builders/builder-names.ts";
+import { printBuilders } from "../lib/builder-names.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, loadTrust } from "../lib/context.ts";
 import { exitCodeOf, printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";

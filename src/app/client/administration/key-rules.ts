@@ -1,6 +1,4 @@
-import { ruleFault } from "../../app/client/health/index.ts";
-import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { limits } from "../../core/base/index.ts";
+import { limits } from "../../../core/base/index.ts";
 import {
   logRule,
   noRule,
@@ -8,7 +6,9 @@ import {
   type SignatureForm,
   signatureForms,
   writeRule,
-} from "../../core/mirror/index.ts";
+} from "../../../core/mirror/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
+import { ruleFault } from "../health/index.ts";
 
 /** The options of `smalti key sign` that become part of a signing rule. */
 export interface SigningTerms {

@@ -1,10 +1,10 @@
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { isLocalIoError } from "../app/client/verify/index.ts";
-import { codeOf, messageOf, shellQuote } from "../core/base/index.ts";
-import { pc } from "./lib/colours.ts";
-import { homeDirectory, saveEvidence } from "./lib/context.ts";
-import { exitCodeOf, printStderr } from "./lib/output.ts";
+import { isLocalIoError } from "../../app/client/verify/index.ts";
+import { codeOf, messageOf, shellQuote } from "../../core/base/index.ts";
+import { pc } from "./colours.ts";
+import { homeDirectory, saveEvidence } from "./context.ts";
+import { exitCodeOf, printStderr } from "./output.ts";
 
 /** Returns the setting that moves a path which the user did not name. */
 function settingFor(path: string): string | undefined {

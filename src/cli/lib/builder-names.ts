@@ -1,4 +1,4 @@
-import { printLine } from "../lib/output.ts";
+import { printLine } from "./output.ts";
 
 /** Abbreviates the keys of builders. */
 export function buildersText(builders: readonly string[]): string {

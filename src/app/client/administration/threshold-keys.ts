@@ -1,18 +1,9 @@
-import {
-  agreementThreshold,
-  certifiedPolicy,
-  requestStatus,
-} from "../../app/client/publish/index.ts";
-import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
-import {
-  call,
-  type ListedThresholdKey,
-  thresholdKeysEndpoint,
-} from "../../app/shared/api/index.ts";
-import { CodedError, type Digest, type PublicKey, shellQuote } from "../../core/base/index.ts";
-import { noRule } from "../../core/mirror/index.ts";
-import { type CommonOptions, selectServers } from "../lib/context.ts";
-import { repeatedFlags } from "../lib/repeated-flags.ts";
+import { CodedError, type Digest, type PublicKey, shellQuote } from "../../../core/base/index.ts";
+import { noRule } from "../../../core/mirror/index.ts";
+import { call, type ListedThresholdKey, thresholdKeysEndpoint } from "../../shared/api/index.ts";
+import { agreementThreshold, certifiedPolicy, requestStatus } from "../publish/index.ts";
+import { requestAny, requestQuorum } from "../verify/index.ts";
+import type { Sources } from "./sources.ts";
 
 /** A threshold key as the certified policy lists it. */
 export interface PolicyKey {
@@ -23,11 +14,10 @@ export interface PolicyKey {
 
 /** Fetches the threshold keys in the certified policy. An older state than `logSizeMin` has none. */
 export async function fetchPolicyKeys(
-  options: CommonOptions,
-  trust: EpochTrust,
+  sources: Sources,
   logSizeMin = 0,
 ): Promise<readonly PolicyKey[]> {
-  const policy = await certifiedPolicy(trust, selectServers(options, trust), {
+  const policy = await certifiedPolicy(sources.trust, sources.servers, {
     logSizeMin,
     isPatient: true,
   });
@@ -36,16 +26,16 @@ export async function fetchPolicyKeys(
     .map(({ key, name, trees }) => ({ name, publicKey: key, patterns: trees }));
 }
 
-/** Fetches the threshold key with this name. Throws NOT_FOUND. */
+/** Fetches the threshold key with this name. Throws NOT_FOUND; `flags` end the command that it suggests. */
 export async function fetchKeyByName(
   name: string,
-  options: CommonOptions,
-  trust: EpochTrust,
+  sources: Sources,
+  flags = "",
 ): Promise<PolicyKey> {
-  const keys = await fetchPolicyKeys(options, trust);
+  const keys = await fetchPolicyKeys(sources);
   const match = keys.find((key) => key.name === name);
   if (match !== undefined) return match;
-  if ((await fetchKeyRows(options, trust)).some((row) => row.name === name))
+  if ((await fetchKeyRows(sources)).some((row) => row.name === name))
     throw new CodedError(
       "NOT_FOUND",
       `the writers are still generating key ${name}; see: smalti key ls`,
@@ -56,16 +46,13 @@ export async function fetchKeyByName(
       : `existing keys: ${keys.map((key) => key.name).join(", ")}`;
   throw new CodedError(
     "NOT_FOUND",
-    `there is no threshold key ${name} (${known}); create it with: smalti key create ${shellQuote(name)}${repeatedFlags(options, "signWith")}`,
+    `there is no threshold key ${name} (${known}); create it with: smalti key create ${shellQuote(name)}${flags}`,
   );
 }
 
 /** Fetches one server's list of threshold keys. It is not verified. */
-export async function fetchKeyRows(
-  options: CommonOptions,
-  trust: EpochTrust,
-): Promise<readonly ListedThresholdKey[]> {
-  const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
+export async function fetchKeyRows(sources: Sources): Promise<readonly ListedThresholdKey[]> {
+  const { response } = await requestAny(sources.servers, (server, signal) =>
     call(server, thresholdKeysEndpoint, {}, { signal }),
   );
   return response.keys;
@@ -74,17 +61,21 @@ export async function fetchKeyRows(
 /** Whether more than f servers have executed the change that began a key, and none of them lists that key any more. */
 export async function isDropped(
   { name, changeId }: { readonly name: string; readonly changeId: Digest },
-  options: CommonOptions,
-  trust: EpochTrust,
+  sources: Sources,
 ): Promise<boolean> {
-  const servers = selectServers(options, trust);
+  const { servers } = sources;
   const lists = await requestQuorum(servers, async (server, signal) => {
-    const { settled } = await requestStatus(trust, server, { id: changeId, waitS: 5, signal });
+    const { settled } = await requestStatus(sources.trust, server, {
+      id: changeId,
+      waitS: 5,
+      signal,
+    });
     if (settled === undefined) throw new CodedError("NOT_FOUND", "it has no receipt yet");
     return call(server, thresholdKeysEndpoint, {}, { signal });
   });
   const rows = lists.flatMap(({ keys }) => keys);
   return (
-    lists.length >= agreementThreshold(trust, servers) && rows.every((row) => row.name !== name)
+    lists.length >= agreementThreshold(sources.trust, servers) &&
+    rows.every((row) => row.name !== name)
   );
 }

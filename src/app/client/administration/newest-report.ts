@@ -1,4 +1,4 @@
-import type { EpochReport } from "../../app/shared/api/index.ts";
+import type { EpochReport } from "../../shared/api/index.ts";
 
 /** The administrators' decisions in a report. The other fields differ between hosts while the network is active. */
 const decisionsKey = ({ configuration, planned, proposals }: EpochReport): string =>

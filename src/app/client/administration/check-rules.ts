@@ -1,13 +1,16 @@
-import { findObstacle, matchesNothing, overrides } from "../../app/client/health/index.ts";
-import type { MirrorClient } from "../../app/client/verify/index.ts";
-import { ConfigError } from "../../app/shared/genesis/index.ts";
-import type { NamedEntry } from "../../core/mirror/index.ts";
-import { type KeyRule, signingRules, writeRule } from "../../core/mirror/index.ts";
-import { type CommonOptions, openClient } from "../lib/context.ts";
-import { printStderr } from "../lib/output.ts";
-import type { SignerOptions } from "../members/change.ts";
+import type { NamedEntry } from "../../../core/mirror/index.ts";
+import { type KeyRule, signingRules, writeRule } from "../../../core/mirror/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
+import { findObstacle, matchesNothing, overrides } from "../health/index.ts";
+import type { MirrorClient } from "../verify/index.ts";
 import { patternText } from "./key-rules.ts";
 import type { PolicyKey } from "./threshold-keys.ts";
+
+/** How to compare new rules with the published trees. */
+export interface TreeSurvey {
+  readonly openClient: () => Promise<MirrorClient>;
+  readonly warn: (text: string) => void;
+}
 
 const ruleText = ({ rule }: KeyRule): string => patternText(writeRule(rule));
 
@@ -18,7 +21,7 @@ const ruleText = ({ rule }: KeyRule): string => patternText(writeRule(rule));
 export async function checkRules(
   keys: readonly PolicyKey[],
   added: readonly string[],
-  options: SignerOptions,
+  survey: TreeSurvey | undefined,
 ): Promise<void> {
   const publishers = keys.map(({ name, publicKey, patterns }) => ({
     name,
@@ -28,7 +31,7 @@ export async function checkRules(
   const all = signingRules({ publishers });
   const fresh = all.filter(({ rule }) => added.includes(writeRule(rule)));
   for (const keyRule of fresh) refuseOverlap(keyRule, all);
-  if (options.isQuiet !== true) await surveyTrees(fresh, all, options);
+  if (survey !== undefined) await surveyTrees(fresh, all, survey);
 }
 
 /** A key's first matching rule wins. Between keys, the order of their public keys would decide, so neither may. */
@@ -49,9 +52,9 @@ function refuseOverlap(keyRule: KeyRule, all: readonly KeyRule[]): void {
 async function surveyTrees(
   fresh: readonly KeyRule[],
   all: readonly KeyRule[],
-  options: CommonOptions,
+  { openClient, warn }: TreeSurvey,
 ): Promise<void> {
-  const { client } = await openClient(options);
+  const client = await openClient();
   const trees = await client
     .newestHead()
     .then((head) => client.list(head.trees))
@@ -74,19 +77,19 @@ async function surveyTrees(
       `smalti: warning: ${ruleText(keyRule)} matches a path that gets no signature: ${why}`,
     );
   }
-  await noteUnmatched(fresh, client, trees);
-  for (const note of notes) printStderr(note);
+  await noteUnmatched(fresh, { client, trees }, warn);
+  for (const note of notes) warn(note);
 }
 
 async function noteUnmatched(
   fresh: readonly KeyRule[],
-  client: MirrorClient,
-  trees: readonly NamedEntry[],
+  { client, trees }: { readonly client: MirrorClient; readonly trees: readonly NamedEntry[] },
+  warn: TreeSurvey["warn"],
 ): Promise<void> {
   for (const keyRule of fresh) {
     const top = trees.find(({ name }) => name === keyRule.rule.tree)?.entry;
     if (top && (await matchesNothing(keyRule.rule, client, top)))
-      printStderr(
+      warn(
         `note: ${ruleText(keyRule)} matches no file yet; check it with: smalti ls ${keyRule.rule.tree}`,
       );
   }

@@ -4,7 +4,7 @@ import { requestAny } from "../../app/client/verify/index.ts";
 import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { CodedError, type Digest } from "../../core/base/index.ts";
-import { fetchPublisherReceipt, type Session } from "../trees/update-details.ts";
+import { fetchPublisherReceipt, type Session } from "./update-details.ts";
 
 /**
  * Returns the builders of an update that put content at `TREE/PATH`, at or below a height. Returns `undefined` if it had

@@ -1,4 +1,4 @@
-import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
 
 /** A request for a new threshold key. Hosts accept a repeated request only as `create` with `--allow-absent`. */
 export interface KeyRequest {
