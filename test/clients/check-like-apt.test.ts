@@ -34,6 +34,7 @@ const faults = [
   "no list",
   "other list",
   "only packed",
+  "old packed",
   "no translation",
   "other translation",
   "no package",
@@ -51,8 +52,9 @@ function draw(random: Prng, fault: (typeof faults)[number]) {
     fault,
     layout,
     place: pick(["", "debian/", "pub/linux/stable/debian/"]),
-    hash: pick(["sha256", "sha512"]),
-    list: fault === "only packed" ? "Packages.gz" : pick(["Packages", "Packages.gz"]),
+    hash: fault === "old packed" ? "sha256" : pick(["sha256", "sha512"]),
+    keyName: pick(["key.asc", "Release.key"]),
+    list: fault.endsWith("packed") ? "Packages.gz" : pick(["Packages", "Packages.gz"]),
     isInline: pick([true, false]),
     linksPool: fault === "dangling pool" || pick([true, false]),
     linksSuite: fault === "dangling suite" || (layout.lists !== "" && pick([true, false])),
@@ -93,8 +95,9 @@ describe("check agrees with apt", () => {
 
   async function writeIndex(index: string, drawn: Case, packages: string): Promise<void> {
     const { fault, layout, hash, list, isInline } = drawn;
+    const packed = fault === "old packed" ? `${packages}\n` : packages;
     const files: [string, Buffer][] = [
-      [layout.lists + list, list.endsWith(".gz") ? gzipSync(packages) : Buffer.from(packages)],
+      [layout.lists + list, list.endsWith(".gz") ? gzipSync(packed) : Buffer.from(packages)],
     ];
     if (layout.lists !== "") files.push(["main/i18n/Translation-en", Buffer.from("Package: p\n")]);
     for (const [name, bytes] of files) await put(join(index, name), bytes);
@@ -120,7 +123,7 @@ describe("check agrees with apt", () => {
     const [deb, index] = [debOf("p", "1"), join(root, layout.index)];
     await put(join(root, "pool/p.deb"), deb);
     await put(join(root, "pool/README"), "packages");
-    await put(join(index, "key.asc"), await readFile(at("key.asc")));
+    await put(join(index, drawn.keyName), await readFile(at("key.asc")));
     const fields = `Filename: pool/p.deb\nSize: ${deb.length}\n${hash.toUpperCase()}: ${sha(hash, deb)}\n`;
     await writeIndex(index, drawn, controlOf("p", "1", fields));
     // A nested suite may lie in another one.

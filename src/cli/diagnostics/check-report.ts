@@ -49,6 +49,7 @@ const skipTexts: Readonly<Record<SkipReason, string>> = {
   changed: "they changed during the check",
   behind: "that host is behind",
   withheld: "its operator withholds them",
+  pages: "it does not serve the pages that npm or pip requests, which therefore cannot use it",
 };
 
 const downloadsText = (count: number): string => `${count} download${count === 1 ? "" : "s"}`;
@@ -64,7 +65,7 @@ function coverageLines({ downloads, indices }: Coverage): readonly string[] {
     }),
   );
   const paths = indices.toSorted().map((path) => oneLine(path, 200));
-  const ofIndices = "the signature, dates, names and file hashes of";
+  const ofIndices = "the signature, dates and names, and the stored lists, of";
   return [
     ...(verified.length > 0 ? [`checked: a sample of ${verified.join(", ")}`] : []),
     ...(paths.length > 0 ? [`checked: ${ofIndices} ${paths.join(", ")}`] : []),

@@ -9,7 +9,7 @@ import { after, before, describe, type TestContext, test } from "node:test";
 import { createTestnet } from "../../../src/app/host/setup/index.ts";
 import type { HealthFinding } from "../../../src/app/shared/health/index.ts";
 import { dearmour } from "../../../src/app/shared/signatures/index.ts";
-import { put } from "../../support/clients/ecosystem.ts";
+import { put, sha } from "../../support/clients/ecosystem.ts";
 import { debOf, npmOf } from "../../support/clients/package-files.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { Net, smalti, until } from "../../support/hosts/net.ts";
@@ -48,7 +48,6 @@ describe("check follows the paths of users", () => {
     await put(at("in/1.tgz"), npmOf("@demo/thing", "1.0.0"));
     await net.must("add", "repo", at("in/1.deb"), at("in/1.tgz"));
     await put(at("files/large"), randomBytes(400_000));
-    await put(at("files/a b+c"), "odd");
     await publish("first");
   });
   after(async () => {
@@ -66,6 +65,8 @@ describe("check follows the paths of users", () => {
 
   async function publish(text: string): Promise<void> {
     await put(at("files/news"), text);
+    // The only name of its kind is in every sample.
+    await put(at("files/a b+c"), text);
     await net.must("publish", at("files"), "files", "--checksum");
   }
 
@@ -95,17 +96,17 @@ describe("check follows the paths of users", () => {
       stdout,
       new RegExp(`^checked: a sample of \\d\\d downloads from ${proxy.url}`, "m"),
     );
-    assert.match(stdout, /^checked: the signature.* of repo\/dists\/\w+\/Release$/m);
+    assert.match(stdout, /^checked: the signature.* of repo\/dists\/\w+\/InRelease$/m);
   });
 
   test("an update during the check excuses a later response, but no earlier one", async (t) => {
     for (const [height, code, expected] of [
-      [999, 0, /not checked: 1 download from .* changed during the check/],
-      [1, 7, /files\/news: the response is of height 1/],
+      [999, 0, /not checked: \d downloads? from .* changed during the check/],
+      [1, 7, /b\+c: the response is of height 1/],
     ] as const) {
       await publish(`before ${height}`);
       play(t, async ({ url }, response) => {
-        if (url !== "/files/news") return false;
+        if (!url?.includes("%20")) return false;
         await publish(`during ${height}`);
         return Boolean(response.writeHead(200, { "smalti-height": height }).end("other"));
       });
@@ -300,11 +301,16 @@ describe("check follows the paths of users", () => {
   });
 
   test("it fails if a list of packages is taken down", async (t) => {
-    const { stdout } = await net.run("cat", "repo/dists/stable/Release");
-    const [list] = /\S+\/Packages$/m.exec(stdout) ?? [];
-    await net.must("takedown", `repo/dists/stable/${list}`, "--reason", "test");
+    const list = "Package: withheld\n";
+    await put(at("held/Packages"), list);
+    await put(
+      at("held/Release"),
+      `SHA256:\n ${sha("sha256", Buffer.from(list))} ${list.length} Packages\n`,
+    );
+    await net.must("publish", at("held"), "held");
+    await net.must("takedown", "held/Packages", "--reason", "test");
     const { text } = await check();
-    t.after(() => net.must("takedown", "lift", "1", "--reason", "test"));
+    t.after(() => net.must("rm", "held", "--max-delete", "100%"));
     assert.match(text, /index-refused.*Packages, which is taken down/);
   });
 
@@ -317,8 +323,31 @@ describe("check follows the paths of users", () => {
     await publish("second");
     const [{ height, newest }] = (await check(link)).mirrors;
     assert.equal(newest - height, 1);
+    await put(at("www/files/a b+c"), "second");
+    assert.equal((await check(link)).code, 0, "it is being updated");
+    await put(at("www/files/a b+c"), "neither");
+    assert.match((await check(link)).text, /downloads-fail.*b\+c: its bytes are not/);
+    await put(at("www/files/a b+c"), "second");
     await rm(at("www/files/large"));
     assert.match((await check(link)).text, /downloads-fail.*large: HTTP 404/);
+  });
+
+  test("an export drops a deleted InRelease at once, and check notices one that stays", async (t) => {
+    const suite = at("flat-www/flat");
+    await put(at("flat/Release"), "SHA256:\n");
+    await put(at("flat/InRelease"), "old");
+    for (const _ of [1, 2]) {
+      await net.must("publish", at("flat"), "flat", "--delete", "--max-delete", "100%");
+      await net.must("export", at("flat-www"), "--tree", "flat");
+      await rm(at("flat/InRelease"), { force: true });
+    }
+    t.after(() => net.must("rm", "flat", "--max-delete", "100%"));
+    assert.deepEqual(await readdir(suite), ["Release"]);
+    await put(join(suite, "InRelease"), "old");
+    const server = await serveStatic(at("flat-www"));
+    t.after(() => server.close());
+    const link = `${server.url}/flat/#smalti=${(await net.host("w0").status()).group}`;
+    assert.match((await check(link)).text, /InRelease: it is not published/);
   });
 
   test("it reports an expired grant, as publish does", async () => {

@@ -5,6 +5,7 @@ import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { HealthFinding, LocalHost } from "../../shared/health/index.ts";
 import { bySeverity, conclusion } from "../../shared/health/index.ts";
 import {
+  certifiedRules,
   checkpointFindings,
   coded,
   fetchListedMirrors,
@@ -227,7 +228,11 @@ async function contentFindings(
     probed("content", () => copyFindings(state, { network: trust.network, hosts, sample })),
     probed("downloads", tryDownloads),
     probed("the indices of repositories", async () =>
-      indexFindings(state, (await surveyed).indices, coverage),
+      indexFindings(
+        { ...state, loadRules: () => certifiedRules(trust, client.servers) },
+        (await surveyed).indices,
+        coverage,
+      ),
     ),
     probed("grants", async () => {
       const policy = await certifiedPolicy(trust, client.servers);

@@ -15,8 +15,11 @@ export interface DownloadCount {
   readonly skipped: Partial<Record<SkipReason, number>>;
 }
 
-/** `changed`: by an update during the check. `behind`: the host lacks the height. `withheld`: by its operator. */
-export type SkipReason = "changed" | "behind" | "withheld";
+/**
+ * `changed`: by an update during the check. `behind`: the host lacks the height. `withheld`: by its operator.
+ * `pages`: a static mirror need not serve those of npm and pip.
+ */
+export type SkipReason = "changed" | "behind" | "withheld" | "pages";
 
 /** Returns the coverage of a check that has not begun. */
 export const emptyCoverage = (): Coverage => ({ downloads: [], indices: [] });

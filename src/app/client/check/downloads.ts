@@ -12,7 +12,7 @@ import { getAsUser, type UserResponse } from "../audit/index.ts";
 import { type File, type Target, wholeBytesMax } from "./survey.ts";
 
 type FileTarget = Extract<Target, { readonly file: File }>;
-type PageTarget = Exclude<Target, FileTarget>;
+type PageTarget = Extract<Target, { readonly kind: "directory" | "packument" }>;
 
 /** What is wrong with a response. */
 export interface Failure {
@@ -112,14 +112,24 @@ async function attempt(source: Source, target: Target): Promise<Failure | undefi
   const request = { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, ...(isLarge && large) };
   const response = await getAsUser(url, request);
   const height = Number(response.headers["smalti-height"] ?? Number.NaN);
-  const failure =
-    "file" in target
-      ? judge(response, target)
-      : (judgePage(response) ??
-        judgeProject(response, target.path) ??
-        (await judgeAge(response, source, target)));
+  const failure = await judgeResponse(response, source, target);
   if (failure === undefined || failure.kind === "slow" || Number.isNaN(height)) return failure;
   return height < source.height ? staleFailure(height, source) : { ...failure, height };
+}
+
+async function judgeResponse(
+  response: UserResponse,
+  source: Source,
+  target: Target,
+): Promise<Failure | undefined> {
+  if ("file" in target) return judge(response, target);
+  if (target.kind === "absent")
+    return response.status === 200
+      ? { kind: "altered", detail: "it is not published, but something is served in its place" }
+      : undefined;
+  return (
+    judgePage(response) ?? judgeProject(response, target.path) ?? judgeAge(response, source, target)
+  );
 }
 
 const staleFailure = (height: number, source: Source): Failure => ({

@@ -1,6 +1,6 @@
 // Compares an index with the files beside it, as apt and dnf do when they download those.
 
-import { randomInt } from "node:crypto";
+import { createHash, randomInt } from "node:crypto";
 import { isDigest } from "../../../core/base/index.ts";
 import { type Entry, resolveLinkTarget } from "../../../core/mirror/index.ts";
 import { linesOf, type Stanza } from "../../shared/import/index.ts";
@@ -99,12 +99,15 @@ export async function* contentFaults(state: Certified, index: Index): AsyncGener
   );
   yield* mismatches(wanted, index, { isTotal: !release || !present.some(isOfPackages) });
   const binaries = present.filter((one) => isOfPackages(one) && !one.name.includes("Sources"));
-  const text = await readSome(
-    state,
-    binaries.filter(({ name }) => /(Packages|\.xml|\.gz|\.xz|\.zst)$/.test(name)),
-  );
-  if (text !== undefined) yield* packageFaults(state, index, text);
-  else if (binaries.length > 0)
+  const readable = binaries.filter(({ name }) => /(Packages|\.xml|\.gz|\.xz|\.zst)$/.test(name));
+  // apt prefers a compressed list.
+  const isPreferred = (one: Found): boolean =>
+    !readable.some((other) => other !== one && stemOf(other) === one.name);
+  const list = await readSome(state, readable.filter(isPreferred));
+  if (list !== undefined) {
+    yield* unpackedFaults(list, lists, index);
+    yield* packageFaults(state, index, list.text);
+  } else if (binaries.length > 0)
     yield unverified("its lists of packages are too large, or in an unknown format");
 }
 
@@ -187,25 +190,43 @@ function* mismatches(
   yield* found.flatMap((one) => faults[one.presence](one) ?? []);
 }
 
-/** Returns the beginning of a random list that has packages; `undefined` if none can be read. */
-async function readSome(state: Certified, lists: readonly Found[]): Promise<string | undefined> {
-  const first = randomInt(lists.length || 1);
-  let text: string | undefined;
-  for (const { path } of [...lists.slice(first), ...lists.slice(0, first)].slice(0, max.packages)) {
-    const packed = await readFile(state, path);
-    text = (packed && (await unpackStart(path, packed).catch(() => undefined))) ?? text;
-    if (text) break;
-  }
-  return text;
+/** The beginning of a list of packages. */
+interface ListText extends Found {
+  readonly text: string;
+  /** The SHA-256 of the unpacked list, if it was read to its end. */
+  readonly digest: string | undefined;
 }
 
-async function unpackStart(path: string, packed: Buffer): Promise<string> {
-  let text = "";
-  for await (const piece of unpack(/\.(gz|xz|zst)$/.exec(path)?.[0] ?? "", packed)) {
-    text += Buffer.from(piece).toString();
-    if (text.length > max.textBytes) return text.slice(0, text.lastIndexOf("\n"));
+/** Reads a random list that has packages; `undefined` if none can be read. */
+async function readSome(state: Certified, lists: readonly Found[]): Promise<ListText | undefined> {
+  const first = randomInt(lists.length || 1);
+  let read: ListText | undefined;
+  for (const list of [...lists.slice(first), ...lists.slice(0, first)].slice(0, max.packages)) {
+    const packed = await readFile(state, list.path);
+    read = (packed && (await unpackStart(list, packed).catch(() => undefined))) ?? read;
+    if (read?.text) break;
   }
-  return text;
+  return read;
+}
+
+async function unpackStart(list: Found, packed: Buffer): Promise<ListText> {
+  const hash = createHash("sha256");
+  let text = "";
+  for await (const piece of unpack(/\.(gz|xz|zst)$/.exec(list.path)?.[0] ?? "", packed)) {
+    text += Buffer.from(piece).toString();
+    hash.update(piece);
+    if (text.length > max.textBytes)
+      return { ...list, text: text.slice(0, text.lastIndexOf("\n")), digest: undefined };
+  }
+  return { ...list, text, digest: hash.digest("hex") };
+}
+
+/** apt compares a list that it has unpacked with the entry of the uncompressed one. */
+function* unpackedFaults(list: ListText, lists: readonly Listed[], index: Index): Generator<Fault> {
+  const expected = lists.find(({ name }) => name === stemOf(list))?.sha256?.toLowerCase();
+  if (expected === undefined || list.digest === undefined || list.digest === expected) return;
+  const why = `${list.path} unpacks to another list than ${stemOf(list)}`;
+  yield { level: "refused", why, next: rewriteCure(index) };
 }
 
 /** The names in a flat repository are relative to the URL in the user's source, which may be any directory above it. */

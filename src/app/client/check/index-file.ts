@@ -129,7 +129,8 @@ async function readKeys(
     const names = new Set((await listAt(state, place)).map(({ name }) => name));
     // A detached signature lies beside its file.
     const isKey = (name: string): boolean =>
-      /\.(asc|gpg|pgp|key|pub)$|GPG-KEY/i.test(name) && !names.has(name.replace(/\.\w+$/, ""));
+      /\.(key|pub)$|GPG-KEY/i.test(name) ||
+      (/\.(asc|gpg|pgp)$/i.test(name) && !names.has(name.replace(/\.\w+$/, "")));
     return [...names].filter(isKey).map((name) => `${place}/${name}`);
   };
   const paths = isManaged

@@ -1,11 +1,11 @@
 // Judges the signed indices of repositories by the rules of apt and dnf.
 
 import { CodedError } from "../../../core/base/index.ts";
+import type { KeyRule } from "../../../core/mirror/index.ts";
 import { conclusion, type HealthFinding, oneLine } from "../../shared/health/index.ts";
 import { fieldOf } from "../../shared/import/index.ts";
 import { signedAtMs } from "../../shared/signatures/index.ts";
-import { certifiedRules, probed } from "../health/index.ts";
-import type { EpochTrust } from "../verify/index.ts";
+import { probed } from "../health/index.ts";
 import type { Certified } from "./certified.ts";
 import type { Coverage } from "./coverage.ts";
 import { contentFaults } from "./index-contents.ts";
@@ -38,13 +38,13 @@ const levels = {
 
 /** Reports the indices that their users' tools refuse. Suites with the same cure get one finding. */
 export async function indexFindings(
-  state: Certified & { readonly trust: EpochTrust },
+  state: Certified & { readonly loadRules: () => Promise<readonly KeyRule[]> },
   { directories, partlySearched }: IndexSearch,
   coverage: Coverage,
 ): Promise<readonly HealthFinding[]> {
   const unsearched = partlySearched.length === 0 ? [] : [unsearchedFinding(partlySearched)];
   if (directories.length === 0) return unsearched;
-  const rules = await certifiedRules(state.trust, state.client.servers);
+  const rules = await state.loadRules();
   const findings = new Map<string, HealthFinding>();
   const endMs = performance.now() + allMs;
   for (const directory of directories) {
@@ -53,13 +53,17 @@ export async function indexFindings(
       const index = await readIndex(state, directory, rules);
       if (index === undefined) return missingFindings(directory);
       const faults = await judge(state, index);
-      if (faults.length === 0) coverage.indices.push(index.path);
+      if (faults.length === 0) coverage.indices.push(verifiedFile(index));
       return faults;
     });
     for (const finding of found) findings.getOrInsert(`${finding.code} ${finding.next}`, finding);
   }
   return [...findings.values(), ...unsearched];
 }
+
+/** apt reads `Release` only if there is no `InRelease`. */
+const verifiedFile = ({ directory, path, signed }: Index): string =>
+  signed && !signed.text ? `${directory}/InRelease` : path;
 
 const unsearchedFinding = (trees: readonly string[]): HealthFinding =>
   conclusion(

@@ -1,4 +1,4 @@
-import { isTreeName } from "../../../core/mirror/index.ts";
+import { isTreeName, type KeyRule } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import {
   conclusion,
@@ -9,11 +9,17 @@ import {
   unreachableCure,
 } from "../../shared/health/index.ts";
 import { getAsUser } from "../audit/index.ts";
-import { probed } from "../health/index.ts";
+import { certifiedRules, probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
-import type { Certified } from "./certified.ts";
-import { type Coverage, countDownloads, type DownloadCount, skip } from "./coverage.ts";
+import { type Certified, entryAt } from "./certified.ts";
+import {
+  type Coverage,
+  countDownloads,
+  type DownloadCount,
+  type SkipReason,
+  skip,
+} from "./coverage.ts";
 import { download, type Failure, unfollowedFinding } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
 import { isCurrent, survey, type Target } from "./survey.ts";
@@ -99,9 +105,12 @@ export async function checkStaticMirror(
   const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
     const { targets, indices } = await survey(own, tree ? [tree] : mirror.trees);
     const count = countDownloads(coverage, url);
-    const failed = await firstFailure(targets.filter(isExported), { count, head, newest });
+    const failed = await firstFailure(targets, { count, own, newest });
     if (failed) return [downloadFinding(url, failed.target, failed.failure, code)];
-    return isVital ? indexFindings({ ...own, trust: newest.trust }, indices, coverage) : [];
+    // Without a writer, the published keys must do, as they do for the mirror's users.
+    const loadRules = (): Promise<readonly KeyRule[]> =>
+      certifiedRules(newest.trust, servers).catch(() => []);
+    return isVital ? indexFindings({ ...own, loadRules }, indices, coverage) : [];
   };
   const findings = [
     ...lagFindings(lag, code),
@@ -111,24 +120,49 @@ export async function checkStaticMirror(
   return { lag, findings };
 }
 
+/** A mirror's own state, the newest one, and the count of its downloads. */
+interface MirrorStates {
+  readonly count: DownloadCount;
+  readonly own: Certified;
+  readonly newest: Certified & { readonly trust: EpochTrust };
+}
+
 async function firstFailure(
   targets: readonly Target[],
-  {
-    count,
-    head,
-    newest,
-  }: { readonly count: DownloadCount; readonly head: VerifiedHead; readonly newest: Certified },
+  states: MirrorStates,
 ): Promise<{ readonly target: Target; readonly failure: Failure } | undefined> {
-  for (const target of targets) {
-    const failure = await download({ url: count.url, height: head.height }, target);
-    // An exporter writes pages for npm only with `--external`.
-    if (failure && target.kind === "packument" && failure.kind !== "address") continue;
-    if (failure === undefined) count.verified++;
-    // It writes the files of a state before its proof.
-    else if (await isCurrent(await latest(newest), target)) return { target, failure };
-    else skip(count, "changed");
+  const { count, own } = states;
+  // An exporter keeps deleted files for a while.
+  for (const target of targets.filter(({ kind }) => kind !== "deleted")) {
+    const failure = await download({ url: count.url, height: own.head.height }, target);
+    const reason = failure && (await excuse(target, failure, states));
+    if (reason !== undefined) skip(count, reason);
+    else if (failure === undefined) count.verified++;
+    else return { target, failure };
   }
   return undefined;
+}
+
+/** Only evidence of a later state excuses a response: the mirror proves one by now, or it serves the newest file. */
+async function excuse(
+  target: Target,
+  failure: Failure,
+  { count: { url }, own, newest }: MirrorStates,
+): Promise<SkipReason | undefined> {
+  // An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`.
+  if (target.kind === "packument" || target.kind === "directory")
+    return failure.kind === "address" ? undefined : "pages";
+  const { head = own.head } = (await staticHead(newest.trust, url)) ?? {};
+  if (!(await isCurrent({ client: own.client, head }, target))) return "changed";
+  // An exporter writes the files of a state before its proof, and removes what is taken down before that.
+  const now = await latest(newest);
+  if (await isCurrent(now, target)) return undefined;
+  const file = await entryAt(now, target.path);
+  const isGone = file?.kind !== "file" || ("file" in target && file.digest === target.file.digest);
+  const next: Target = isGone
+    ? { kind: "absent", path: target.path }
+    : { kind: "file", path: target.path, file };
+  return (await download({ url, height: now.head.height }, next)) ? undefined : "changed";
 }
 
 const unknownLag = (url: string): HealthFinding =>
@@ -149,9 +183,6 @@ function downloadFinding(
   const why = `users cannot download ${url}/${oneLine(path, 300)}: ${failure.detail}`;
   return conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url);
 }
-
-/** An exporter keeps deleted files for a while, and a web server need not list directories. */
-const isExported = ({ kind }: Target): boolean => kind === "file" || kind === "packument";
 
 async function latest({ client }: Certified): Promise<Certified> {
   return { client, head: await internalsOf(client).heads.latest() };

@@ -1,6 +1,7 @@
 // Chooses, from the certified trees, the files that stand for what users download.
 
 import { randomInt } from "node:crypto";
+import { dirname } from "node:path/posix";
 import { limits } from "../../../core/base/index.ts";
 import {
   type Difference,
@@ -15,7 +16,7 @@ import { streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
 import { neededLists } from "./index-contents.ts";
-import { readIndex } from "./index-file.ts";
+import { isRpmDirectory, readIndex } from "./index-file.ts";
 import { type IndexSearch, interleaved, searchIndices, shuffled, treeOf } from "./index-search.ts";
 
 export type File = Extract<Leaf, { kind: "file" }>;
@@ -32,6 +33,8 @@ export type Target =
       /** Whether a whole repository is unusable without it. */
       readonly isRequired?: boolean;
     }
+  /** A file that clients try first, and that does not exist. */
+  | { readonly kind: "absent"; readonly path: string }
   /** A directory, requested without its final slash; or the page of an npm package. */
   | {
       readonly kind: "directory" | "packument";
@@ -60,7 +63,7 @@ export const wholeBytesMax: number = 16 * 1024 * 1024;
 /** Whether a target still is what it was in the state that was surveyed. No server's claim excuses a response. */
 export async function isCurrent(state: Certified, target: Target): Promise<boolean> {
   const entry = await entryAt(state, target.path);
-  if (target.kind === "deleted") return entry === undefined;
+  if (target.kind === "deleted" || target.kind === "absent") return entry === undefined;
   if (!("file" in target)) return entry !== undefined;
   const notices = await viewOfState(state.client, state.head).notices();
   const isSame = entry?.kind === "file" && entry.digest === target.file.digest;
@@ -209,13 +212,19 @@ async function indexTargets(
   let bytes = 0;
   for (const path of new Set(interleaved(groups))) {
     const isAllowed = targets.length < indexBudget.files && bytes < indexBudget.bytes;
-    const file = isAllowed ? await entryAt(state, path) : undefined;
     if (!isAllowed) partly.add(treeOf(path));
-    if (file?.kind !== "file") continue;
-    targets.push({ kind: "file", path, file, isRequired: true });
-    bytes += Math.min(file.size, wholeBytesMax);
+    const found = isAllowed ? await requiredTargets(state, path) : [];
+    targets.push(...found);
+    for (const one of found) bytes += "file" in one ? Math.min(one.file.size, wholeBytesMax) : 0;
   }
   return { targets, indices: { ...search, partlySearched: [...partly].sort() } };
+}
+
+async function requiredTargets(state: Certified, path: string): Promise<readonly Target[]> {
+  const file = await entryAt(state, path);
+  if (file?.kind === "file") return [{ kind: "file", path, file, isRequired: true }];
+  const isTriedFirst = path.endsWith("/InRelease") && !isRpmDirectory(dirname(path));
+  return file === undefined && isTriedFirst ? [{ kind: "absent", path }] : [];
 }
 
 /** Returns a few files that were recently added, changed or deleted. A cache that ignores its rules gets those wrong. */

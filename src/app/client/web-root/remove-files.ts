@@ -63,7 +63,9 @@ export function removeExpired(tree: ExportedTree, keepMs: number, now: Moment): 
 const entryPoint =
   /^(dists\/[^/]+\/((In)?Release(\.gpg)?|.*\/(Packages|Sources)\.gz)|repodata\/repomd\.xml(\.asc)?|simple\/[^/]+\/index\.html|.*\/index\.json)$/;
 
+/** apt prefers an `InRelease` to the `Release` that has replaced it, whichever tool wrote the repository. */
 const isRepositoryIndex = ({ directory }: ExportedTree, treePath: string): boolean =>
+  posix.basename(treePath) === "InRelease" ||
   [...possibleRepositories(treePath)].some(
     (place) =>
       entryPoint.test(place.path) &&
