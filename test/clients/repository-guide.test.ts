@@ -20,6 +20,15 @@ import { needCondaTool, needTools, runTool } from "../support/tools.ts";
 const programs = fileURLToPath(new URL("../../../node_modules/.bin", import.meta.url));
 const page = new Page("docs/guides/repository.md");
 
+/** Leaves out of a path what differs between packages, and the address of the user's usual registry. */
+const kindOfRequest = (path: string): string =>
+  decodeURIComponent(path)
+    .replace(/\.or\/.*\.get\/.*/, ".or")
+    .replace(/.*\.(deb|rpm|tgz|whl|metadata)$/, "$1")
+    .replace(/[0-9a-f]{64}/, "HASH")
+    .replace(/binary-\w+/, "binary")
+    .replace(/@demo\/thing|\b(demo|lib|leaf)\b/, "NAME");
+
 describe(`the commands of ${page.path} work as they are written`, () => {
   let work: string;
   let serving: Serving;
@@ -38,7 +47,9 @@ describe(`the commands of ${page.path} work as they are written`, () => {
     };
     for (const [name, bytes] of Object.entries(files))
       await put(join(work, "packages", name), bytes);
-    serving = new Serving(work, [...page.next("serve").join().split(" ").slice(2), ...anyPorts]);
+    serving = new Serving(work, [...page.next("serve").join().split(" ").slice(2), ...anyPorts], {
+      SMALTI_HTTP_ACCESS_LOG: "access.log",
+    });
     url = new URL(await serving.link()).origin;
     // The users' usual registry, at which a stranger has taken two of the names.
     for (const [name, version] of [
@@ -112,6 +123,30 @@ describe(`the commands of ${page.path} work as they are written`, () => {
         assert.match(await readFile(join(cwd, "node_modules/lib/package.json"), "utf8"), /1\.0\.0/);
       assert.ok(existsSync(join(cwd, installed)));
     });
+
+  test("check makes every kind of request that those clients have made", async () => {
+    await outputOf(run(work, ["smalti check"]));
+    const kindsOf = async (isCheck: boolean): Promise<Set<string>> => {
+      const log = await readFile(join(work, ".smalti/access.log"), "utf8");
+      const lines = [
+        ...log.matchAll(/"GET \/(?:packages|public)\/(\S+) \S+ [23]\d\d .* "(.*)"$/gm),
+      ];
+      const own = lines.filter(([, , agent = ""]) => agent.includes("smalti") === isCheck);
+      return new Set(own.map(([, path = ""]) => kindOfRequest(path)));
+    };
+    const ofUsers = await kindsOf(false);
+    // pnpm alone requests this, and a package need not have that tag.
+    ofUsers.delete("NAME/latest");
+    assert.ok(ofUsers.size >= 12, [...ofUsers].join(" "));
+    const missed = async (): Promise<readonly string[]> => [
+      ...ofUsers.difference(await kindsOf(true)),
+    ];
+    // The host writes its log a moment later.
+    await until(async () => (await missed()).length === 0, 10_000, "it is logged").catch(
+      () => undefined,
+    );
+    assert.deepEqual(await missed(), []);
+  });
 
   test("no setting of a client makes it take a stranger's package", async () => {
     const cwd = await mkdtemp(join(work, "user-"));

@@ -17,8 +17,8 @@ export class Serving {
   output = "";
 
   /** `directory` is both the working directory and the user's home. */
-  constructor(directory: string, args: readonly string[]) {
-    const env = { PATH: process.env["PATH"], HOME: directory, NO_COLOR: "1" };
+  constructor(directory: string, args: readonly string[], settings: NodeJS.ProcessEnv = {}) {
+    const env = { PATH: process.env["PATH"], HOME: directory, NO_COLOR: "1", ...settings };
     this.#child = endsWithUs(
       spawn(process.execPath, [main, "serve", ...args], { cwd: directory, env }),
     );

@@ -198,6 +198,19 @@ describe("check follows the paths of users", () => {
       assert.notEqual(code, 0);
     });
 
+  test("it names a public URL that it has not tried", async () => {
+    const own = net.host("r0").http;
+    await editConfig(at("w0"), { http: { external: own } });
+    await net.host("w0").end();
+    await net.host("w0").start();
+    const unaware = ["--genesis", at("genesis.json"), "--home", at("nowhere")];
+    const { stdout } = await smalti(["check", ...unaware], { home: at("nowhere") });
+    await editConfig(at("w0"), { http: { external: net.host("w0").http } });
+    await net.host("w0").end();
+    await net.host("w0").start();
+    assert.match(stdout, new RegExp(`w0 names ${own} as its public URL`));
+  });
+
   test("it warns of a limit on uploads", async (t) => {
     play(
       t,

@@ -40,11 +40,22 @@ const proxyCures: Readonly<Record<Failure["kind"], string>> = {
 const sendfileCure =
   "the proxy cannot open the large files that it sends itself: mount data/blobs/large of that host where the proxy expects it, and make it readable; or set [http] sendfile = false, and restart the host";
 
-/** The cure for a failure that the host's own port does not have. */
-export function proxyCure(
-  { kind, detail }: Failure,
-  { isLarge, usesSendfile }: { readonly isLarge: boolean; readonly usesSendfile: boolean },
-): string {
+interface Circumstances {
+  readonly isLarge: boolean;
+  readonly usesSendfile: boolean;
+  /** Whether the same request has succeeded on the host's own port. */
+  readonly isCertain: boolean;
+}
+
+/** The cure for a failure that the host has not reported itself. */
+export function proxyCure(failure: Failure, circumstances: Circumstances): string {
+  const cure = cureOfProxy(failure, circumstances);
+  return circumstances.isCertain || failure.kind !== "altered"
+    ? cure
+    : `${cure}; if the proxy is in order: ${hostCure(failure)}`;
+}
+
+function cureOfProxy({ kind, detail }: Failure, { isLarge, usesSendfile }: Circumstances): string {
   if (kind === "status" && isLarge && usesSendfile && /^HTTP (40[34]|50[03])/.test(detail))
     return sendfileCure;
   if (kind === "transfer" && !/^(ECONNRESET|SILENT|HPE_|EPIPE)/.test(detail))
@@ -57,8 +68,7 @@ export function hostCure({ kind, hostCode = "" }: Failure): string {
   if (kind === "address") return proxyCures.address;
   if (/TAKEN_DOWN|WITHHELD/.test(hostCode))
     return "on that host, see why it withholds files: smalti takedown ls";
-  if (kind === "slow")
-    return "raise [replication] bwlimit_out of that host, or check its disk and its link";
+  if (kind === "slow") return "check the disk and the link of that host";
   return kind === "altered" || kind === "transfer" || hostCode.startsWith("BLOB_")
     ? lostContentCure
     : "cure the other findings about that host, and see its log";
@@ -70,6 +80,8 @@ const exportAgain = "export that directory again, and copy all of it to the web 
 export function staticCure({ kind, detail }: Failure): string {
   if (/^HTTP 40[13]/.test(detail))
     return "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules";
+  if (/^HTTP (429|503)/.test(detail))
+    return "raise the rate limits of the web server, and see its error log";
   if (kind === "transfer") return "see the error log of the web server";
   if (kind === "slow") return "raise the bandwidth limit of the web server";
   if (kind === "address")

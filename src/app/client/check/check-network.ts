@@ -35,7 +35,8 @@ import {
   type MirrorLag,
   staticHead,
 } from "./static-mirror.ts";
-import { isCurrent, survey, type Target } from "./survey.ts";
+import { survey } from "./survey.ts";
+import { isCurrent, type Target } from "./targets.ts";
 import { uploadFindings } from "./upload-findings.ts";
 import { brokenPathFinding, tryUserPaths } from "./user-paths.ts";
 
@@ -119,6 +120,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
       ...silence.replace(hosts.findings),
       ...(head ? timeFindings(head, hosts) : []),
       ...lieFindings(client),
+      ...otherUrlFindings(named),
       ...listed.silent
         .filter((name) => !silent.includes(name))
         .map((name) => unreported(name, "its mirrors")),
@@ -207,7 +209,9 @@ async function contentFindings(
   { sample, subject, keyFindings }: CheckOptions,
 ): Promise<readonly HealthFinding[]> {
   const { trust, client, head } = state;
-  const surveyed = survey(state, undefined);
+  const loaded = certifiedRules(trust, client.servers);
+  // Downloads can be tried without the rules.
+  const surveyed = loaded.catch(() => []).then((rules) => survey(state, { rules }));
   const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
     const plan = {
       targets: (await surveyed).targets,
@@ -228,11 +232,7 @@ async function contentFindings(
     probed("content", () => copyFindings(state, { network: trust.network, hosts, sample })),
     probed("downloads", tryDownloads),
     probed("the indices of repositories", async () =>
-      indexFindings(
-        { ...state, loadRules: () => certifiedRules(trust, client.servers) },
-        (await surveyed).indices,
-        coverage,
-      ),
+      indexFindings({ ...state, rules: await loaded }, (await surveyed).indices, coverage),
     ),
     probed("grants", async () => {
       const policy = await certifiedPolicy(trust, client.servers);
@@ -244,6 +244,18 @@ async function contentFindings(
     (code === "not-probed" || code === "response-invalid") &&
     others.flat().some((one) => host && one.host === host);
   return [...copies.filter((one) => !isExplained(one)), ...others.flat()];
+}
+
+/** A host's word must not direct requests to a third party, so a URL that only the host names is left to the user. */
+function otherUrlFindings(named: readonly NamedObservation[]): readonly HealthFinding[] {
+  const plain = (url: string): string => url.replace(/\/+$/, "");
+  return named.flatMap(({ name, report }) => {
+    const external = report?.health?.external;
+    if (external === undefined || named.some(({ url }) => plain(url) === plain(external)))
+      return [];
+    const why = `${name} names ${external} as its public URL, and that was not tried`;
+    return conclusion("not-probed", why, "if users download from there, add that URL to --from");
+  });
 }
 
 /** Reports a certified time that is ahead of most clocks, counting this machine's. */

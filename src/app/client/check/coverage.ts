@@ -17,9 +17,9 @@ export interface DownloadCount {
 
 /**
  * `changed`: by an update during the check. `behind`: the host lacks the height. `withheld`: by its operator.
- * `pages`: a static mirror need not serve those of npm and pip.
+ * `pages`: a static mirror need not serve those of npm and pip. `generated`: it lacks what hosts generate.
  */
-export type SkipReason = "changed" | "behind" | "withheld" | "pages";
+export type SkipReason = "changed" | "behind" | "withheld" | "pages" | "generated";
 
 /** Returns the coverage of a check that has not begun. */
 export const emptyCoverage = (): Coverage => ({ downloads: [], indices: [] });

@@ -9,10 +9,10 @@ import { conclusion, oneLine } from "../../shared/health/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
-import { type File, type Target, wholeBytesMax } from "./survey.ts";
+import { type File, type Target, wholeBytesMax } from "./targets.ts";
 
 type FileTarget = Extract<Target, { readonly file: File }>;
-type PageTarget = Extract<Target, { readonly kind: "directory" | "packument" }>;
+type PageTarget = Extract<Target, { readonly kind: "project" | "packument" }>;
 
 /** What is wrong with a response. */
 export interface Failure {
@@ -48,12 +48,23 @@ const retryMs = 1500;
 export const isWithheld = ({ detail, hostCode }: Failure): boolean =>
   hostCode !== undefined && detail.startsWith("HTTP 451");
 
-/** Requests a target, and once more if that fails. */
-export async function download(source: Source, target: Target): Promise<Failure | undefined> {
-  const failure = await attempt(source, target).catch(transferFailure);
-  if (failure === undefined || failure.kind === "slow" || isWithheld(failure)) return failure;
-  await sleep(retryMs);
-  return attempt(source, target).catch(transferFailure);
+/** Requests a target. */
+export function download(source: Source, target: Target): Promise<Failure | undefined> {
+  return withRetries(() => attempt(source, target));
+}
+
+const mayBeRateLimit = ({ detail, hostCode }: Failure): boolean =>
+  hostCode === undefined && /^HTTP (429|503)/.test(detail);
+
+/** Repeats a request that fails. The check itself may have used up a proxy's rate limit, so it backs off from that. */
+async function withRetries(
+  request: () => Promise<Failure | undefined>,
+): Promise<Failure | undefined> {
+  for (let retries = 0; ; await sleep(retryMs * 2 ** retries++)) {
+    const failure = await request().catch(transferFailure);
+    if (failure === undefined || failure.kind === "slow" || isWithheld(failure)) return failure;
+    if (retries >= (mayBeRateLimit(failure) ? 3 : 1)) return failure;
+  }
 }
 
 /** Makes as many requests in a row as the installation of a few packages does. Only a proxy's refusal counts. */
@@ -84,7 +95,7 @@ export async function downloadHead({ url, height }: Source): Promise<Failure | u
       ? { kind: "stale", detail: `it is of height ${served}, not ${height}` }
       : undefined;
   };
-  return request().catch(transferFailure);
+  return withRetries(request);
 }
 
 function transferFailure(error: unknown): Failure {
@@ -104,13 +115,14 @@ function statusFailure({ status, start }: UserResponse): Failure {
 }
 
 async function attempt(source: Source, target: Target): Promise<Failure | undefined> {
-  const url = `${source.url}/${encodePath(target.path)}`;
+  const url = `${source.url}/${encodePath(target.path)}${target.kind === "project" ? "/" : ""}`;
   if (target.kind === "packument") return downloadPackage(source, target);
   const size = "file" in target ? target.file.size : packumentBytesMax;
   const isLarge = size > limits.packedBlobBytesMax && target.kind === "file";
   const bytesMax = Math.min(size, wholeBytesMax);
   const request = { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, ...(isLarge && large) };
-  const response = await getAsUser(url, request);
+  const headers = "agent" in target ? { "user-agent": target.agent } : {};
+  const response = await getAsUser(url, { ...request, headers });
   const height = Number(response.headers["smalti-height"] ?? Number.NaN);
   const failure = await judgeResponse(response, source, target);
   if (failure === undefined || failure.kind === "slow" || Number.isNaN(height)) return failure;
@@ -123,6 +135,8 @@ async function judgeResponse(
   target: Target,
 ): Promise<Failure | undefined> {
   if ("file" in target) return judge(response, target);
+  if (target.kind === "generated")
+    return judgePage(response) ?? (target.accepts(response.start) ? undefined : otherPage);
   if (target.kind === "absent")
     return response.status === 200
       ? { kind: "altered", detail: "it is not published, but something is served in its place" }

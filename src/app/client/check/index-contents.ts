@@ -55,7 +55,15 @@ const listsOf = ({ release, text }: Index): readonly Listed[] =>
 export function neededLists(index: Index): readonly string[] {
   const directory = index.release ? index.directory : index.root;
   const needed = listsOf(index).filter(({ isNeeded }) => isNeeded);
-  return needed.slice(0, max.lists).map(({ name }) => `${directory}/${name}`);
+  const isByHash = /^Acquire-By-Hash: *yes/im.test(index.text);
+  return needed
+    .slice(0, max.lists)
+    .flatMap(({ name, sha256 }) => [
+      `${directory}/${name}`,
+      ...(isByHash && sha256
+        ? [`${directory}/${name.replace(/[^/]+$/, "")}by-hash/SHA256/${sha256}`]
+        : []),
+    ]);
 }
 
 /** apt skips a list unless the index names it without compression too. */

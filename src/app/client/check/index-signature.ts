@@ -20,7 +20,7 @@ import {
 const gpgvSecondsMax = 10;
 
 /** Whether a key file, with or without armour, contains the key of a signing rule. */
-function containsKey(keyFile: Buffer, { key }: KeyRule): boolean {
+export function containsKey(keyFile: Buffer, { key }: KeyRule): boolean {
   const decoded = Buffer.from(dearmour(keyFile.toString("latin1"), "PUBLIC KEY BLOCK"));
   return [decoded, keyFile].some((bytes) => bytes.includes(Buffer.from(fromHex(key))));
 }

@@ -38,19 +38,18 @@ const levels = {
 
 /** Reports the indices that their users' tools refuse. Suites with the same cure get one finding. */
 export async function indexFindings(
-  state: Certified & { readonly loadRules: () => Promise<readonly KeyRule[]> },
+  state: Certified & { readonly rules: readonly KeyRule[] },
   { directories, partlySearched }: IndexSearch,
   coverage: Coverage,
 ): Promise<readonly HealthFinding[]> {
   const unsearched = partlySearched.length === 0 ? [] : [unsearchedFinding(partlySearched)];
   if (directories.length === 0) return unsearched;
-  const rules = await state.loadRules();
   const findings = new Map<string, HealthFinding>();
   const endMs = performance.now() + allMs;
   for (const directory of directories) {
     const found = await probed(oneLine(directory, 200), async () => {
       if (performance.now() > endMs) throw new CodedError("TOO_SLOW", "there is no time left");
-      const index = await readIndex(state, directory, rules);
+      const index = await readIndex(state, directory, state.rules);
       if (index === undefined) return missingFindings(directory);
       const faults = await judge(state, index);
       if (faults.length === 0) coverage.indices.push(verifiedFile(index));

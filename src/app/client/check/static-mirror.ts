@@ -1,4 +1,4 @@
-import { isTreeName, type KeyRule } from "../../../core/mirror/index.ts";
+import { isTreeName } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import {
   conclusion,
@@ -22,7 +22,8 @@ import {
 } from "./coverage.ts";
 import { download, type Failure, unfollowedFinding } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
-import { isCurrent, survey, type Target } from "./survey.ts";
+import { survey } from "./survey.ts";
+import { isCurrent, type Target } from "./targets.ts";
 
 /** An exporter may take this long for an update, and verifying clients refuse a state of this age; seconds. */
 const agesS = { grace: 30, stale: 86_400 };
@@ -103,14 +104,13 @@ export async function checkStaticMirror(
     return { lag, findings: [...lagFindings(lag, code), absent] };
   }
   const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
-    const { targets, indices } = await survey(own, tree ? [tree] : mirror.trees);
+    // Without a writer, the published keys must do, as they do for the mirror's users.
+    const rules = await certifiedRules(newest.trust, servers).catch(() => []);
+    const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
     const count = countDownloads(coverage, url);
     const failed = await firstFailure(targets, { count, own, newest });
     if (failed) return [downloadFinding(url, failed.target, failed.failure, code)];
-    // Without a writer, the published keys must do, as they do for the mirror's users.
-    const loadRules = (): Promise<readonly KeyRule[]> =>
-      certifiedRules(newest.trust, servers).catch(() => []);
-    return isVital ? indexFindings({ ...own, loadRules }, indices, coverage) : [];
+    return isVital ? indexFindings({ ...own, rules }, indices, coverage) : [];
   };
   const findings = [
     ...lagFindings(lag, code),
@@ -149,8 +149,9 @@ async function excuse(
   failure: Failure,
   { count: { url }, own, newest }: MirrorStates,
 ): Promise<SkipReason | undefined> {
+  if (target.kind === "generated") return "generated";
   // An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`.
-  if (target.kind === "packument" || target.kind === "directory")
+  if (target.kind === "packument" || target.kind === "project")
     return failure.kind === "address" ? undefined : "pages";
   const { head = own.head } = (await staticHead(newest.trust, url)) ?? {};
   if (!(await isCurrent({ client: own.client, head }, target))) return "changed";

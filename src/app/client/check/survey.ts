@@ -1,13 +1,12 @@
 // Chooses, from the certified trees, the files that stand for what users download.
 
 import { randomInt } from "node:crypto";
-import { dirname } from "node:path/posix";
 import { limits } from "../../../core/base/index.ts";
 import {
   type Difference,
   type Entry,
   isPlainTreeName,
-  type Leaf,
+  type KeyRule,
   noticesTree,
 } from "../../../core/mirror/index.ts";
 import { markerDirectory } from "../../shared/repository-layout/index.ts";
@@ -15,33 +14,9 @@ import { sampleFiles } from "../audit/index.ts";
 import { streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
-import { neededLists } from "./index-contents.ts";
-import { isRpmDirectory, readIndex } from "./index-file.ts";
-import { type IndexSearch, interleaved, searchIndices, shuffled, treeOf } from "./index-search.ts";
-
-export type File = Extract<Leaf, { kind: "file" }>;
-
-/** Something that users request. The path begins with the tree. */
-export type Target =
-  /** `deleted`: the file that the path had until recently. */
-  | {
-      readonly kind: "file" | "deleted";
-      readonly path: string;
-      readonly file: File;
-      /** The digests of its chunks, which verify a download that is not read to its end. */
-      readonly chunks?: Uint8Array | undefined;
-      /** Whether a whole repository is unusable without it. */
-      readonly isRequired?: boolean;
-    }
-  /** A file that clients try first, and that does not exist. */
-  | { readonly kind: "absent"; readonly path: string }
-  /** A directory, requested without its final slash; or the page of an npm package. */
-  | {
-      readonly kind: "directory" | "packument";
-      readonly path: string;
-      /** Whether the page was another one at an earlier height. */
-      readonly hasChangedSince: (height: number) => Promise<boolean>;
-    };
+import { indexTargets, pageOf, redirectTo } from "./client-requests.ts";
+import { type IndexSearch, searchIndices } from "./index-search.ts";
+import { type File, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What to request, and where the indices of repositories are. */
 export interface Survey {
@@ -53,22 +28,8 @@ export interface Survey {
 const width = 256;
 /** Bounds on the kinds of files, on the directories below a link, and on the differences that are read. */
 const countsMax = { kinds: 24, linkDepth: 8, groups: 8 };
-/** What is downloaded for all indices together. */
-const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };
 /** A cache may have a copy from before this many updates. */
 const recentHeights = 5;
-/** Larger files are not read to their end, bytes. */
-export const wholeBytesMax: number = 16 * 1024 * 1024;
-
-/** Whether a target still is what it was in the state that was surveyed. No server's claim excuses a response. */
-export async function isCurrent(state: Certified, target: Target): Promise<boolean> {
-  const entry = await entryAt(state, target.path);
-  if (target.kind === "deleted" || target.kind === "absent") return entry === undefined;
-  if (!("file" in target)) return entry !== undefined;
-  const notices = await viewOfState(state.client, state.head).notices();
-  const isSame = entry?.kind === "file" && entry.digest === target.file.digest;
-  return isSame && (await notices.covering(target.path, entry.digest)).length === 0;
-}
 
 /** Keeps one random item of each kind. */
 class OneOfEach<T> {
@@ -94,9 +55,12 @@ class OneOfEach<T> {
 
 /** Files take different paths through a host and its proxy by their size and their name. */
 function kindsOf(path: string, { size }: File): readonly string[] {
+  const format = /\.(deb|rpm|tgz|whl|metadata)$/.exec(path)?.slice(1) ?? [];
   if (size > wholeBytesMax) return ["huge"];
-  if (size > limits.packedBlobBytesMax) return [size > wholeBytesMax / 8 ? "larger" : "large"];
+  if (size > limits.packedBlobBytesMax)
+    return [size > wholeBytesMax / 8 ? "larger" : "large", ...format];
   return [
+    ...format,
     `tree ${path.slice(0, path.indexOf("/"))}`,
     ...(/[^\w./-]/.exec(path) ?? []).map((first) =>
       `escaped ${first}`.replace(/[^ -~]/, "non-ASCII"),
@@ -106,27 +70,10 @@ function kindsOf(path: string, { size }: File): readonly string[] {
   ];
 }
 
-/** The page that pip or npm requests before a file. */
-function pageOf(state: Certified, path: string): Target | undefined {
-  const [, project, name] =
-    /^(.*\/simple\/[^/]+)\/index\.html$|^(.*)\/-\/[^/]+\.tgz$/.exec(path) ?? [];
-  const hasChangedSince = async (height: number): Promise<boolean> => {
-    // The hosts need not keep earlier heights.
-    const head = await state.client.head(height).catch(() => state.head);
-    const file = project ? path : `${name}/index.json`;
-    const [then, now] = await Promise.all(
-      [{ ...state, head }, state].map((one) => entryAt(one, file)),
-    );
-    return now?.kind === "file" && (then?.kind !== "file" || then.digest !== now.digest);
-  };
-  if (project !== undefined) return { kind: "directory", path: project, hasChangedSince };
-  return name === undefined ? undefined : { kind: "packument", path: name, hasChangedSince };
-}
-
 /** Surveys a random part of the trees, whose size does not depend on theirs. Files that are taken down are left out. */
 export async function survey(
   state: Certified,
-  trees: readonly string[] | undefined,
+  { trees, rules }: { readonly trees?: readonly string[]; readonly rules: readonly KeyRule[] },
 ): Promise<Survey> {
   const [small, large, pages] = [1, 2, 3].map(() => new OneOfEach<Target>());
   const links = new OneOfEach<string>();
@@ -150,11 +97,13 @@ export async function survey(
   const { indices, targets: ofIndices } = await indexTargets(
     state,
     await searchIndices(state, trees),
+    rules,
   );
   const all = [
     ...ofIndices,
     ...(await Promise.all(links.items.map((link) => throughLink(state, link)))).flat(),
     ...(await recentChanges(state)).filter(({ path }) => isChosen(path)),
+    ...(await Promise.all((pages?.items ?? []).map((page) => redirectTo(state, page)))).flat(),
     ...[small, pages, large].flatMap((one) => one?.items ?? []),
   ];
   const notices = await viewOfState(state.client, state.head).notices();
@@ -190,41 +139,6 @@ async function throughLink(state: Certified, link: string): Promise<readonly Tar
     path += `/${entries[randomInt(entries.length)]?.name}`;
   }
   return [];
-}
-
-/** Returns the files that apt and dnf request to update from each index, as far as the budget allows. */
-async function indexTargets(
-  state: Certified,
-  search: IndexSearch,
-): Promise<{ readonly targets: readonly Target[]; readonly indices: IndexSearch }> {
-  const requestsIn = async (directory: string): Promise<readonly string[]> => {
-    // The probe of indices says why one cannot be read.
-    const index = await readIndex(state, directory, []).catch(() => undefined);
-    const names = ["InRelease", "Release", "Release.gpg", "repomd.xml", "repomd.xml.asc"];
-    return [
-      ...names.map((name) => `${directory}/${name}`),
-      ...(index ? [...index.keys.map(({ path }) => path), ...shuffled(neededLists(index))] : []),
-    ];
-  };
-  const groups = await Promise.all(search.directories.map(requestsIn));
-  const targets: Target[] = [];
-  const partly = new Set(search.partlySearched);
-  let bytes = 0;
-  for (const path of new Set(interleaved(groups))) {
-    const isAllowed = targets.length < indexBudget.files && bytes < indexBudget.bytes;
-    if (!isAllowed) partly.add(treeOf(path));
-    const found = isAllowed ? await requiredTargets(state, path) : [];
-    targets.push(...found);
-    for (const one of found) bytes += "file" in one ? Math.min(one.file.size, wholeBytesMax) : 0;
-  }
-  return { targets, indices: { ...search, partlySearched: [...partly].sort() } };
-}
-
-async function requiredTargets(state: Certified, path: string): Promise<readonly Target[]> {
-  const file = await entryAt(state, path);
-  if (file?.kind === "file") return [{ kind: "file", path, file, isRequired: true }];
-  const isTriedFirst = path.endsWith("/InRelease") && !isRpmDirectory(dirname(path));
-  return file === undefined && isTriedFirst ? [{ kind: "absent", path }] : [];
 }
 
 /** Returns a few files that were recently added, changed or deleted. A cache that ignores its rules gets those wrong. */

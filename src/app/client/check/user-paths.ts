@@ -19,7 +19,7 @@ import {
   type Source,
   unfollowedFinding,
 } from "./downloads.ts";
-import type { Target } from "./survey.ts";
+import type { Target } from "./targets.ts";
 
 /** A host that responds at a URL which users request. */
 export interface PublicHost {
@@ -121,7 +121,10 @@ export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<Broken
   const own = host.local && (await reportAt(host.local.ownUrl, host.report.nodeKey));
   const count = countDownloads(plan.coverage, host.url);
   if ((own ?? host.report).height < height) return void skip(count, "behind", plan.targets.length);
-  const failed = await firstFailure(count, plan);
+  // Releases that do not report their port generate no keys or redirects either.
+  const isOld = host.report.health?.port === undefined;
+  const targets = plan.targets.filter(({ kind }) => !isOld || kind !== "generated");
+  const failed = await firstFailure(count, { ...plan, targets });
   if (failed !== undefined) return compare(host, { ...failed, height });
   const limit =
     ownUrlOf(host) === host.url ? undefined : await downloadBurst({ url: host.url, height });
@@ -153,7 +156,9 @@ function explain(host: PublicHost, { target, failure, direct, isDirect }: Compar
     host,
     failure,
     why: `users cannot download ${what}: ${failure.detail}${comparison}`,
-    next: ofHost ? hostCure(ofHost) : proxyCure(failure, { isLarge, usesSendfile }),
+    next: ofHost
+      ? hostCure(ofHost)
+      : proxyCure(failure, { isLarge, usesSendfile, isCertain: direct !== undefined }),
   };
 }
 

@@ -69,6 +69,7 @@ export class HealthMonitor implements HealthSource {
       unreachable: this.#probe?.unreachable ?? [],
       port: splitEndpoint(http.listen).port,
       usesSendfile: http.sendfile,
+      external: http.external,
     };
     return { ...hostStatus(this.#epoch, this.#use), health };
   }

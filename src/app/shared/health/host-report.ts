@@ -12,6 +12,8 @@ export interface HostHealth {
   /** The port of `[http] listen`, on which an observer may bypass its proxy. */
   readonly port?: number;
   readonly usesSendfile?: boolean;
+  /** `[http] external`. */
+  readonly external?: string | undefined;
 }
 
 /** A host whose home is on this machine. */
@@ -64,6 +66,7 @@ function reportSchema() {
         unreachable: names,
         port: v.optional(v.pipe(natural, v.maxValue(65_535))),
         usesSendfile: v.optional(v.boolean()),
+        external: v.optional(line(400)),
       }),
     ),
   });

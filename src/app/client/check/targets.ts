@@ -1,0 +1,48 @@
+import type { Leaf } from "../../../core/mirror/index.ts";
+import { viewOfState } from "../view/index.ts";
+import { type Certified, entryAt } from "./certified.ts";
+
+export type File = Extract<Leaf, { kind: "file" }>;
+
+/** Something that users request. The path begins with the tree. */
+export type Target =
+  /** `deleted`: the file that the path had until recently. */
+  | {
+      readonly kind: "file" | "deleted";
+      readonly path: string;
+      readonly file: File;
+      /** The digests of its chunks, which verify a download that is not read to its end. */
+      readonly chunks?: Uint8Array | undefined;
+      /** Whether a whole repository is unusable without it. */
+      readonly isRequired?: boolean;
+    }
+  /** A file that clients try first, and that does not exist. */
+  | { readonly kind: "absent"; readonly path: string }
+  /** A response that hosts generate, and exports lack. Some depend on the client's `User-Agent`. */
+  | {
+      readonly kind: "generated";
+      readonly path: string;
+      readonly agent?: string;
+      readonly accepts: (body: Buffer) => boolean;
+    }
+  /** The page of a Python project, or of an npm package. */
+  | {
+      readonly kind: "project" | "packument";
+      readonly path: string;
+      /** Whether the page was another one at an earlier height. */
+      readonly hasChangedSince: (height: number) => Promise<boolean>;
+    };
+
+/** Larger files are not read to their end, bytes. */
+export const wholeBytesMax: number = 16 * 1024 * 1024;
+
+/** Whether a target still is what it was in the state that was surveyed. No server's claim excuses a response. */
+export async function isCurrent(state: Certified, target: Target): Promise<boolean> {
+  if (target.kind === "generated") return true;
+  const entry = await entryAt(state, target.path);
+  if (target.kind === "deleted" || target.kind === "absent") return entry === undefined;
+  if (!("file" in target)) return entry !== undefined;
+  const notices = await viewOfState(state.client, state.head).notices();
+  const isSame = entry?.kind === "file" && entry.digest === target.file.digest;
+  return isSame && (await notices.covering(target.path, entry.digest)).length === 0;
+}
