@@ -1,10 +1,11 @@
 /**
  * smalti as a library.
  *
- * - Read a file from a download link: {@link readLink}, {@link openLink}.
- * - Read trees from untrusted servers: {@link MirrorClient}, {@link exportTree}.
- * - Publish a file: {@link publishFile}.
- * - Publish more: {@link scanDirectory}, {@link planPublish}, {@link publishChanges}; {@link publishStream} for any size.
+ * - Download a directory from a link, and follow takedowns: {@link download}.
+ * - Publish a directory: {@link publishDirectory}. Add packages to a repository: {@link addPackages}.
+ * - Keep a web server's directory current, with proofs: {@link exportWebRoot}.
+ * - Read single files: {@link readLink}, {@link openLink}; with a genesis, {@link MirrorClient}.
+ * - Publish single files, or plan an update yourself: {@link publishFile}, {@link planPublish}, {@link publishChanges}.
  * - Use the totally ordered broadcast: {@link Appender}, {@link BroadcastReader}.
  * - Use atomic registers: {@link registersOf}.
  * - Run a host: {@link startNode}, {@link createTestnet}.

@@ -344,7 +344,8 @@ export const commandTable: readonly CommandGroup[] = [
       },
       {
         usage: "split",
-        description: "split the writers into two networks when consensus has stopped permanently",
+        description:
+          "split the writers into two networks when consensus has stopped permanently (experimental)",
         load: async () => (await import("./members/split-commands.ts")).splitCommands,
       },
       {

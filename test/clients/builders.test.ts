@@ -9,7 +9,7 @@ import {
 } from "../../src/app/client/builders/pending-builds.ts";
 import { sha256Text } from "../../src/core/crypto/index.ts";
 import { createKeyFile, Ed25519Verifier, loadGenesis, verifyReceipt } from "../../src/index.ts";
-import { Page } from "../support/clients/page.ts";
+import { assertShown, Page } from "../support/clients/page.ts";
 import { type Net, type Ran, startNet } from "../support/hosts/net.ts";
 import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
 import { passOn, serveFor } from "../support/http/local-server.ts";
@@ -46,12 +46,13 @@ describe("a release needs two of three builders", () => {
   test("docs/guides/builders.md: minisign accepts equal builds, and one changed byte is named", async () => {
     const page = new Page("docs/guides/builders.md");
     const shell = await newUser(net, { SMALTI_HOME: net.directory });
-    const run = (who: string): Promise<Ran> =>
-      shell(
-        ['cd "$SMALTI_HOME"', ...page.next(who)]
-          .join("\n")
-          .replace(/ANN|BEN|CEM/g, (name) => keys[name] ?? ""),
-      );
+    const run = async (who: string): Promise<Ran> => {
+      const commands = page.next(who);
+      const script = ['cd "$SMALTI_HOME"', ...commands].join("\n");
+      const ran = await shell(script.replace(/ANN|BEN|CEM/g, (name) => keys[name] ?? ""));
+      if (who === "first" || who === "second") assertShown(commands, ran.stdout + ran.stderr);
+      return ran;
+    };
     for (const name of ["ann-out", "ben-out"])
       writeFiles(at(name), { "app.tar": "v1", notes: "n" });
     await outputOf(run("administrator"));

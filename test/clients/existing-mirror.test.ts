@@ -1,10 +1,12 @@
 // Tier: ci
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtemp, readFile, rm, stat } from "node:fs/promises";
+import { mkdtemp, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { must, put } from "../support/clients/ecosystem.ts";
+import { assertShown, Page } from "../support/clients/page.ts";
 import { exportArguments, publishDirectory } from "../support/hosts/exporting.ts";
 import { type Net, type Ran, startNet, until } from "../support/hosts/net.ts";
 import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
@@ -100,21 +102,20 @@ describe("an export behind ordinary servers", () => {
 
   test("the commands of the guide", async () => {
     await rsync("source", "served/old/debian");
-    const guide = await readFile(
-      new URL("../../../docs/guides/existing-mirror.md", import.meta.url),
-      "utf8",
-    );
-    const commands = (/```sh\n(.*?)\n```/s.exec(guide)?.[1] ?? "")
+    const page = new Page("docs/guides/existing-mirror.md");
+    const [first, list, following, copy] = [page.next(), page.next(), page.next(), page.next()];
+    page.assertDone();
+    const commands = [...first, ...list, ...copy, ...following]
+      .join("\n")
       .replaceAll("https://origin.example", net.host("w0").http)
       .replace(/https:..mirror.example(.*=ID)/, `${nginx.url}/old$1&base=/old`)
       .replaceAll("=ID", `=${(await net.host("w0").status()).group}`)
       .replaceAll("downstream.example:/srv/mirror", at("served/downstream"))
-      .replaceAll("/srv/mirror", at("served/old"))
-      .split("\n");
-    assert.equal(commands.length, 5);
+      .replaceAll("/srv/mirror", at("served/old"));
     // The last command would run forever.
     const shell = await newUser(net);
-    const output = await outputOf(shell(`${commands.join("\n")} --hook 'kill $PPID'`));
+    const output = await outputOf(shell(`${commands} --hook 'kill $PPID'`));
+    assertShown(first, output);
     assert.match(output, /5 files written or adopted, 0 deleted, 0 B fetched/);
     await stat(at("served/old/debian/project/trace/mirror.example"));
     assert.equal(

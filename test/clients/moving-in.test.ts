@@ -8,7 +8,7 @@ import { aptBelow } from "../support/clients/apt.ts";
 import { must, put } from "../support/clients/ecosystem.ts";
 import { type Gpg, gpgAt } from "../support/clients/gpg.ts";
 import { controlOf, debOf, rpmOf } from "../support/clients/package-files.ts";
-import { Page } from "../support/clients/page.ts";
+import { assertShown, Page } from "../support/clients/page.ts";
 import { dnfBelow } from "../support/clients/system-packages.ts";
 import { failureOf, newUser, outputOf } from "../support/hosts/shell.ts";
 import { useSoleWriter } from "../support/hosts/sole-writer.ts";
@@ -134,7 +134,7 @@ describe(page.path, { concurrency: false }, () => {
     // GnuPG would prefer this subkey, which the users lack.
     const [, fingerprint = ""] = /^fpr:+(\w+)/m.exec(await gpg.run("--with-colons", "-k")) ?? [];
     await gpg.run("--quick-add-key", fingerprint, "ed25519", "sign");
-    await run(variable, ...adoption);
+    assertShown(adoption, await run(variable, ...adoption));
     site.hasMoved = true;
     assert.equal(await versions(), "1.0 2.0");
     await stable.apt("source", "--download-only", "src");

@@ -52,8 +52,8 @@ describe("a maintainer starts alone, and adds three servers", () => {
   test("docs/start/README.md: apt accepts the archive after four commands", async () => {
     const page = new Page("docs/start/README.md");
     await makeUnsignedArchive(1);
-    const [serve = "", ...download] = page.next();
-    link = /smalti get '(.+)'/.exec(await follow(first, [serve]))?.[1] ?? "";
+    const [serve, download] = [page.next(), page.next()];
+    link = /smalti get '(.+)'/.exec(await follow(first, serve))?.[1] ?? "";
     assert.ok(link.startsWith("http://127.0.0.1:8080/debian/"), link);
     assert.doesNotMatch(await follow(first, ["ss -Hltn not src 127.0.0.1"]), /LISTEN/);
     await follow(first, download, { LINK: link });

@@ -45,23 +45,22 @@ function newcomer(): void {
   test("README.md: serve your packages", async () => {
     const page = new Page("README.md");
     const terminal = clone("readme");
-    await put(join(terminal.directory, "docs/a.deb"), debOf("demo", "1"));
-    const [install = "", serve = "", ...rest] = page.next();
-    const [mirror = "", get = ""] = page.next().map((line) => line.replace(/ +#.*/, ""));
-    const [, LINK = ""] =
-      /smalti get '(.+)'/.exec(await follow(terminal, [install, serve], { DIR: "docs" })) ?? [];
-    const untilExported =
-      "until grep -qs exported export.log; do kill -0 $! || exit; sleep 0.1; done";
-    const exporting = `(${mirror.replace("/srv/", "")} >export.log 2>&1 & ${untilExported}; kill $!; wait)`;
-    await follow(terminal, [exporting, `(mkdir plain && cd plain && ${get})`, ...rest], { LINK });
+    const deb = debOf("demo", "1");
+    await put(join(terminal.directory, "packages/demo_1_all.deb"), deb);
+    await follow(terminal, ["mkdir srv && mount --bind srv /srv", ...page.next()]);
+    const [, LINK = ""] = /smalti get '(.+)'/.exec(await follow(terminal, page.next())) ?? [];
+    await follow(terminal, [...page.next(), ...page.next()], { LINK });
+    // The test of the package runs the demo.
     page.next();
-    for (const directory of ["copy", "mirror/docs", "plain/docs"])
-      assert.equal(readFileSync(join(terminal.directory, directory, "README.md"), "utf8"), readme);
+    for (const directory of ["copy", "srv/mirror/packages"])
+      assert.ok(
+        readFileSync(join(terminal.directory, directory, "pool/demo/demo_1_all.deb")).equals(deb),
+      );
     assert.match(
       readFileSync(join(terminal.directory, "copy/dists/stable/InRelease"), "utf8"),
       /PGP SIGNATURE/,
     );
-    await follow(terminal, ["wait"]);
+    await follow(terminal, ["kill $!; wait"]);
     page.assertDone();
   });
 
@@ -71,7 +70,11 @@ function newcomer(): void {
     const hosts = await follow(terminal, page.next());
     for (const _ of [1, 2, 3]) await follow(terminal, page.next());
     const output = await follow(terminal, page.next(), { PORT: portOf("r1", hosts) });
-    assert.equal(output.split(readme).length - 1, 2, "curl prints the page, also through light");
+    assert.equal(
+      output.split(readme).length - 1,
+      2,
+      `curl prints the page, also through light: ${output}`,
+    );
     await follow(terminal, page.next());
     const liars = await follow(terminal, page.next());
     await follow(terminal, page.next(), { PORT: portOf("r1", liars) });
@@ -283,8 +286,6 @@ function operators(): void {
     const [, FILE = ""] = /\/([^/]+) needs 1 more signature/.exec(said) ?? [];
     send(FILE, administrator, second);
     await follow(second, page.next("second administrator"), { FILE });
-    // The other way to sign, which test/system/committee/refound-together.test.ts goes.
-    assert.match(page.next("administrators").join("\n"), /--with/);
     const waits = await follow(administrator, page.next("administrator"));
     const sign = new Page("docs/operating/keys.md").inText("smalti member sign");
     await follow(second, sign, { ID: idIn(waits) });

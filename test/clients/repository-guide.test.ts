@@ -10,7 +10,7 @@ import { main } from "../support/cli.ts";
 import { aptBelow } from "../support/clients/apt.ts";
 import { put } from "../support/clients/ecosystem.ts";
 import { debOf, npmOf, rpmOf, wheelOf } from "../support/clients/package-files.ts";
-import { Page } from "../support/clients/page.ts";
+import { assertShown, Page, typed } from "../support/clients/page.ts";
 import { dnfBelow } from "../support/clients/system-packages.ts";
 import { until } from "../support/hosts/net.ts";
 import { anyPorts, Serving } from "../support/hosts/serving.ts";
@@ -19,6 +19,7 @@ import { needCondaTool, needTools, runTool } from "../support/tools.ts";
 
 const programs = fileURLToPath(new URL("../../../node_modules/.bin", import.meta.url));
 const page = new Page("docs/guides/repository.md");
+const serve = page.next("serve");
 
 /** Leaves out of a path what differs between packages, and the address of the user's usual registry. */
 const kindOfRequest = (path: string): string =>
@@ -47,10 +48,11 @@ describe(`the commands of ${page.path} work as they are written`, () => {
     };
     for (const [name, bytes] of Object.entries(files))
       await put(join(work, "packages", name), bytes);
-    serving = new Serving(work, [...page.next("serve").join().split(" ").slice(2), ...anyPorts], {
+    serving = new Serving(work, [...typed(serve.join()).split(" ").slice(2), ...anyPorts], {
       SMALTI_HTTP_ACCESS_LOG: "access.log",
     });
     url = new URL(await serving.link()).origin;
+    assertShown(serve, serving.output);
     // The users' usual registry, at which a stranger has taken two of the names.
     for (const [name, version] of [
       ["leaf", "1.0.0"],
@@ -171,13 +173,16 @@ describe(`the commands of ${page.path} work as they are written`, () => {
   });
 
   test("a job adds packages, and clients follow their removal", async () => {
-    await outputOf(run(work, [...page.next("once"), ...page.next("job")]));
+    const adding = [...page.next("once"), ...page.next("job")];
+    assertShown(adding, await outputOf(run(work, adding)));
     await outputOf(run(work, [(await printed("apt")).replaceAll("/packages", "/repo")]));
     const listing = await fetch(`${url}/repo/`, { headers: { accept: "text/html" } });
     assert.match(await listing.text(), /npm install --registry/);
     await put(join(work, "package.json"), '{"name":"tool","version":"1.0.0","files":[]}');
     await put(join(work, "demo_1.5_all.deb"), debOf("demo", "1.5"));
-    const daily = await outputOf(run(work, [...page.next("run"), ...page.next("daily")]));
+    const editing = [...page.next("run"), ...page.next("daily")];
+    const daily = await outputOf(run(work, editing));
+    assertShown(editing, daily);
     assert.match(daily, /^ tool +1\.0\.0 +npm .* next/m);
     await rm(join(work, "demo_1.5_all.deb"));
     await outputOf(run(work, [...page.next("remove"), "apt-get update", "apt-get download demo"]));

@@ -7,7 +7,7 @@ import { after, before, describe, test } from "node:test";
 import { aptBelow } from "../support/clients/apt.ts";
 import { type Got, must, put } from "../support/clients/ecosystem.ts";
 import { ecosystems } from "../support/clients/ecosystems.ts";
-import { Page } from "../support/clients/page.ts";
+import { assertShown, Page } from "../support/clients/page.ts";
 import { editConfig } from "../support/hosts/edit-config.ts";
 import { exportArguments, follow, publishDirectory } from "../support/hosts/exporting.ts";
 import { LightProcess } from "../support/hosts/light.ts";
@@ -137,7 +137,7 @@ describe("a waiting period", () => {
     const index = `${light.url}/@-7d/debian/dists/stable/InRelease`;
     await fetch(index.replace("/@-7d", ""));
     const since = (await fetch(index)).headers.get("last-modified") ?? "";
-    await type(...expedite);
+    assertShown(expedite, await type(...expedite));
     await expectStatus("@-7d/debian/pool/main/demo_2.0_all.deb", 200);
     await expectStatus("@-7d/debian/pool/main/demo_1.0_all.deb", 200);
     await expectStatus(`@-7d/${tarball}`, 404);

@@ -200,3 +200,32 @@ test("every error has a code: src never throws a bare Error", () => {
   const bare = sources("src").flatMap((text) => [...text.matchAll(/new Error\(/g)]);
   assert.equal(bare.length, 0);
 });
+
+test("the README, the threat model and the page on liveness give one account of liveness", () => {
+  const pages = ["README.md", "SECURITY.md", "docs/internals/liveness.md"];
+  const accounts = pages.map(
+    (page) => /With `pbft`, the default.* stall all updates\./.exec(read(page))?.[0],
+  );
+  assert.deepEqual(
+    accounts,
+    pages.map(() => accounts[0] ?? "an account"),
+  );
+});
+
+test("the page of each experimental feature says that it is", () => {
+  const rows = [
+    ...read("docs/maturity.md").matchAll(/^\|[^|]*\]\(([^)#]+)[^|]*\| experimental \|/gm),
+  ];
+  assert.ok(rows.length > 0);
+  for (const [, page = ""] of rows) assert.match(read(`docs/${page}`), /\[experimental\]/, page);
+});
+
+test("ARCHITECTURE.md marks each module as needed or optional, once", () => {
+  const [section = ""] = /## A minimal mirror.*?(?=\n## )/s.exec(read("ARCHITECTURE.md")) ?? [];
+  const modules = ["core", "io", "page", "app/shared", "app/client", "app/host"].flatMap((layer) =>
+    readdirSync(join(root, "src", layer), { withFileTypes: true })
+      .filter((entry) => entry.isDirectory())
+      .map(({ name }) => `${layer}/${name}`),
+  );
+  assert.deepEqual(section.match(/(?<=`)\w+\/[\w/-]+(?=`)/g)?.sort(), modules.sort());
+});

@@ -279,3 +279,13 @@ test("only transcripts, encoders and frozen rules see an element as it was sent"
     "secret/pvss.ts",
   ]);
 });
+
+test("the commands of administrators leave it to the library how many servers must agree", () => {
+  const asking = [...sources("src/cli/members", "src/cli/threshold-keys")].filter(([, text]) =>
+    /\brequest(Quorum|Any)\b/.test(text),
+  );
+  assert.deepEqual(
+    asking.map(([path]) => path),
+    [],
+  );
+});

@@ -60,7 +60,7 @@ export function testnetCommand(program: Command): void {
     )
     .option("--first-port <port>", "first port to use (default: any free ports)", natural)
     .option("--consensus <name>", consensusHelp)
-    .option("--rule <rule>", "commit rule of the dag algorithm: three, two or dual")
+    .option("--rule <rule>", "commit rule of the dag algorithm: three, two or dual (experimental)")
     .option("--faults <f>", "number of Byzantine writers to tolerate", natural)
     .option(
       "--byzantine <kind@host>",

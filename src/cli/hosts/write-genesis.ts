@@ -30,7 +30,7 @@ export function withGenesis(command: Command): Command {
     .option("--consensus <name>", consensusHelp)
     .option(
       "--rule <rule>",
-      "commit rule of the dag algorithm: three (needs 3f+1 writers), two (faster; needs 5f+1) or dual (both paths); default: three",
+      "commit rule of the dag algorithm: three (needs 3f+1 writers), two (faster; needs 5f+1) or dual (both paths; experimental); default: three",
     )
     .option(
       "--threshold <k>",

@@ -36,7 +36,9 @@ import { rejoin } from "./rejoin.ts";
 export function splitCommands(program: Command): void {
   const split = program
     .command("split")
-    .description("split the writers into two networks when consensus has stopped permanently");
+    .description(
+      "split the writers into two networks when consensus has stopped permanently (experimental)",
+    );
   withOutput(
     withHome(
       split

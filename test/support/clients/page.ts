@@ -4,8 +4,20 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Terminal } from "../hosts/machines.ts";
 import { until } from "../hosts/net.ts";
+import { missingLine } from "./shown-output.ts";
 
 const root = fileURLToPath(new URL("../../../..", import.meta.url));
+
+/** Precedes each line of output that a page shows for a command. For a shell, that makes it a comment. */
+const outputMark = "\n#> ";
+
+/** Reads a `console` block, in which `$ ` precedes a command, and the other lines are its output. */
+function commandsWithOutput(lines: readonly string[]): readonly string[] {
+  const marked = lines.map((line) =>
+    line.startsWith("$ ") ? `\0${line.slice(2)}` : outputMark + line,
+  );
+  return marked.join("").split("\0").slice(1);
+}
 
 /** A page with commands for readers. */
 export class Page {
@@ -17,14 +29,14 @@ export class Page {
   constructor(path: string) {
     this.path = path;
     this.#text = readFileSync(join(root, path), "utf8");
-    const fences = this.#text.matchAll(/^( *)```sh ?(.*)\n([\s\S]*?)^\1```$/gm);
-    this.#blocks = [...fences].map(([, indent = "", who = "", lines = ""]) => ({
-      who,
-      commands: lines
+    const fences = this.#text.matchAll(/^( *)```(sh|console) ?(.*)\n([\s\S]*?)^\1```$/gm);
+    this.#blocks = [...fences].map(([, indent = "", language, who = "", text = ""]) => {
+      const lines = text
         .replaceAll(new RegExp(`^${indent}`, "gm"), "")
         .split(/(?<!\\)\n/)
-        .filter((line) => line !== ""),
-    }));
+        .filter((line) => line !== "");
+      return { who, commands: language === "sh" ? lines : commandsWithOutput(lines) };
+    });
   }
 
   /** Takes the next block, which must be for `who`. Returns its commands. */
@@ -63,23 +75,29 @@ export type Given = Readonly<Record<string, string>>;
 function readCommand(
   written: string,
   given: Given,
-): { readonly command: string; readonly code: number; readonly words: string } {
-  const [, line = "", comment = ""] = /^([\s\S]*?)(?: +# (.*))?$/.exec(written) ?? [];
+): {
+  readonly command: string;
+  readonly code: number;
+  readonly words: string;
+  readonly shown: readonly string[];
+} {
+  const [first = "", ...shown] = written.split(outputMark);
+  const [, line = "", comment = ""] = /^([\s\S]*?)(?: +# (.*))?$/.exec(first) ?? [];
   const filled = Object.entries(given).reduce(
     (text, [name, value]) => text.replaceAll(new RegExp(`\\b${name}\\b`, "g"), value),
     line,
   );
   // A host keeps its terminal busy. Its operator goes on in another one.
   const command = /^smalti start [^&]*$/.test(filled) ? `${filled} &` : filled;
-  const [, code = "0"] = /exit code (\d)/.exec(comment) ?? [];
+  const [, code = "0"] = /exit code (\d+)/.exec(comment) ?? [];
   const [, words = ""] = /wait for "(.+?)"/.exec(comment) ?? [];
-  return { command, code: Number(code), words };
+  return { command, code: Number(code), words, shown };
 }
 
 /**
  * Types commands as a page has them, one after the other without a pause. Where a comment says `wait for "…"`, waits for
- * these words, and repeats a command that has ended without them. Where it says `exit code N`, expects that code. Returns
- * what the commands printed.
+ * these words, and repeats a command that has ended without them. Where it says `exit code N`, expects that code. Compares
+ * the output that the page shows. Returns what the commands printed.
  */
 export async function follow(
   terminal: Terminal,
@@ -88,7 +106,7 @@ export async function follow(
 ): Promise<string> {
   const all: string[] = [];
   for (const written of commands) {
-    const { command, code, words } = readCommand(written, given);
+    const { command, code, words, shown } = readCommand(written, given);
     const type = async (): Promise<() => string> => {
       const ran = await terminal.type(command);
       assert.equal(ran.code, code, `${command}\n${ran.said()}`);
@@ -101,7 +119,24 @@ export async function follow(
       return false;
     };
     await until(hasSaid, 60_000, `${command} says ${words}`);
+    const isShown = (): boolean => missingLine(shown, said()) === undefined;
+    if (command.endsWith("&")) await until(isShown, 30_000, command).catch(() => undefined);
+    assert.equal(
+      missingLine(shown, said()),
+      undefined,
+      `the page shows other output for ${command}:\n${said()}`,
+    );
     all.push(said());
   }
   return all.join("");
 }
+
+/** Asserts that commands, which ran as one script, have printed what their page shows. */
+export function assertShown(commands: readonly string[], printed: string): void {
+  const shown = commands.flatMap((command) => readCommand(command, {}).shown);
+  assert.notDeepEqual(shown, [], "the page shows output");
+  assert.equal(missingLine(shown, printed), undefined, `the page shows other output:\n${printed}`);
+}
+
+/** Returns a command without the output that its page shows. */
+export const typed = (command: string): string => command.split(outputMark, 1).join();
