@@ -7,6 +7,7 @@ import { benchBucket } from "./bucket.ts";
 import { benchBytes } from "./bytes/bytes.ts";
 import { benchCache } from "./cache.ts";
 import { benchCommand } from "./command.ts";
+import { repeat } from "./compare.ts";
 import { benchConsensus } from "./consensus.ts";
 import { benchDownloadLink } from "./download-link.ts";
 import { benchArrivals, benchBoundaries } from "./epochs.ts";
@@ -32,12 +33,17 @@ import { markdownOf, type WanRow } from "./wan/rows.ts";
 import { benchWan } from "./wan/sandbox.ts";
 import { benchWriteCheck } from "./write-check.ts";
 
-const { values, positionals } = parseArgs({
+const { values, positionals, tokens } = parseArgs({
+  tokens: true,
   allowPositionals: true,
   options: {
     json: { type: "boolean", default: false },
     /** Runs everything once, so small that it says nothing about speed: for tests. */
     small: { type: "boolean", default: false },
+    /** Repeats each benchmark in fresh processes, and reports medians. */
+    runs: { type: "string" },
+    /** A built clone of another release, whose benchmarks alternate with these. */
+    control: { type: "string" },
     minutes: { type: "string", default: "10" },
     /** For `growth` (default 2000) and `soak` (default 100 000): number of heights. */
     heights: { type: "string" },
@@ -199,16 +205,27 @@ function text(value: string | number | undefined): string {
   return value >= 1000 ? value.toFixed(0) : value.toPrecision(3);
 }
 
+const { control } = values;
+const runs = values.runs === undefined ? undefined : Number(values.runs);
+if (runs !== undefined && !(Number.isInteger(runs) && runs > 0))
+  throw new Error(`--runs takes a positive number, not ${values.runs}`);
+const isRepeated = runs !== undefined || control !== undefined;
+const args = tokens.flatMap((token) =>
+  token.kind === "option" && !["runs", "control", "json"].includes(token.name)
+    ? [token.rawName, ...(token.value === undefined ? [] : [token.value])]
+    : [],
+);
+
 const results: Record<string, readonly object[]> = {};
 for (const name of positionals.length === 0 ? usual : positionals) {
   const bench = benches[name];
   if (bench === undefined)
     throw new Error(`unknown benchmark ${name}; use one of ${Object.keys(benches).join(", ")}`);
   printStderr(`${name} …`);
-  const rows = await bench();
+  const rows = isRepeated ? await repeat(name, { runs: runs ?? 3, control, args }) : await bench();
   results[name] = rows;
   if (values.json) continue;
-  if (name === "wan") {
+  if (name === "wan" && !isRepeated) {
     for (const line of markdownOf(rows as readonly WanRow[])) printLine(line);
     continue;
   }

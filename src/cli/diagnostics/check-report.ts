@@ -72,8 +72,6 @@ function coverageLines({ downloads, indices }: Coverage): readonly string[] {
     ...(verified.length > 0 ? [`checked: a sample of ${verified.join(", ")}`] : []),
     ...(paths.length > 0 ? [`checked: ${ofIndices} ${paths.join(", ")}`] : []),
     ...skipped,
-    ...(paths.length > 0
-      ? ["not checked: the other rules of apt and dnf, and their users' keys and settings"]
-      : []),
+    "not checked: the other rules of package managers, their users' keys and settings, and copies that a cache keeps only for them",
   ];
 }

@@ -130,7 +130,7 @@ test("the reference lists exactly the codes of the catalogue", () => {
   );
   assert.deepEqual(
     read("docs/reference/findings.md")
-      .match(/(?<=^\| `)[a-z-]+/gm)
+      .match(/(?<=^\| `)[a-z-]+(?=`)/gm)
       ?.sort(),
     codes?.sort() ?? [],
   );

@@ -117,3 +117,13 @@ test(
     assert.match(stdout, /median update/);
   },
 );
+
+test("--runs and --control repeat a benchmark in each build", async () => {
+  const control = fileURLToPath(new URL("../../../..", import.meta.url));
+  const options = ["--small", "--json", "--runs", "2", "--control", control];
+  const rows: Row[] = JSON.parse(
+    (await run(process.execPath, [main, "start", ...options])).stdout,
+  ).start;
+  assert.deepEqual([...new Set(rows.map(({ build }) => build))], ["this", "control"]);
+  assert.ok(rows.every(({ spread }) => Number(spread) > 1));
+});

@@ -168,6 +168,21 @@ describe("check follows the paths of users", () => {
       /thing: the response is of height 1, not .* → purge the cache/,
     ],
     [
+      "a page for npm has no height, and lacks a version",
+      /^\/repo\/@demo%2fthing$/,
+      (_, response) => void response.end('{"versions":{}}'),
+      /does not list thing-1.0.0.tgz.* → purge the cache/,
+    ],
+    [
+      "a tarball is labelled as encoded",
+      /\.tgz$/,
+      (_, response) =>
+        void response
+          .writeHead(200, { "content-encoding": "gzip" })
+          .end(npmOf("@demo/thing", "1.0.0")),
+      /it has a Content-Encoding/,
+    ],
+    [
       "a redirect loops",
       /^\/files\/(news|a%20)/,
       ({ url }, response) => void response.writeHead(301, { location: url }).end(),
@@ -337,10 +352,8 @@ describe("check follows the paths of users", () => {
     const [{ height, newest }] = (await check(link)).mirrors;
     assert.equal(newest - height, 1);
     await put(at("www/files/a b+c"), "second");
-    assert.equal((await check(link)).code, 0, "it is being updated");
-    await put(at("www/files/a b+c"), "neither");
-    assert.match((await check(link)).text, /downloads-fail.*b\+c: its bytes are not/);
-    await put(at("www/files/a b+c"), "second");
+    assert.match((await check(link)).text, /not-probed.* is not the file that it proves/);
+    await net.must("export", at("www"), "--tree", "files");
     await rm(at("www/files/large"));
     assert.match((await check(link)).text, /downloads-fail.*large: HTTP 404/);
   });

@@ -30,7 +30,7 @@ const proxyCures: Readonly<Record<Failure["kind"], string>> = {
   stale:
     "purge the cache in front of that host, and make it obey Cache-Control (nginx: remove proxy_ignore_headers and proxy_cache_valid); [http] immutable must match only files that never change",
   altered:
-    "make the proxy pass that path to the host, and leave bodies unchanged (nginx: no root, sub_filter, gunzip or charset); if it has a cache, purge that",
+    "make the proxy pass that path to the host, and leave bodies and their Content-Encoding alone (nginx: no root, sub_filter, gunzip or charset); if it has a cache, purge that",
   slow: "raise the bandwidth limit of the proxy (nginx: limit_rate), or check the link to it",
   unfollowed: "try that download with curl -L",
   address:

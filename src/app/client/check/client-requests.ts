@@ -4,7 +4,7 @@ import type { KeyRule } from "../../../core/mirror/index.ts";
 import { keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { neededLists } from "./index-contents.ts";
-import { type Index, isRpmDirectory, readIndex } from "./index-file.ts";
+import { type Index, isRpmDirectory, readFile, readIndex } from "./index-file.ts";
 import { type IndexSearch, interleaved, shuffled, treeOf } from "./index-search.ts";
 import { containsKey } from "./index-signature.ts";
 import { type Target, wholeBytesMax } from "./targets.ts";
@@ -16,17 +16,22 @@ const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };
 export function pageOf(state: Certified, path: string): Target | undefined {
   const [, project, name] =
     /^(.*\/simple\/[^/]+)\/index\.html$|^(.*)\/-\/[^/]+\.tgz$/.exec(path) ?? [];
+  const file = project ? path : `${name}/index.json`;
+  const listFiles = async (): Promise<readonly string[]> =>
+    String(await readFile(state, file)).match(/(?<=\/)[\w.-]{1,200}\.(tgz|whl|tar\.gz)(?=["#])/g) ??
+    [];
   const hasChangedSince = async (height: number): Promise<boolean> => {
     // The hosts need not keep earlier heights.
     const head = await state.client.head(height).catch(() => state.head);
-    const file = project ? path : `${name}/index.json`;
     const [then, now] = await Promise.all(
       [{ ...state, head }, state].map((one) => entryAt(one, file)),
     );
     return now?.kind === "file" && (then?.kind !== "file" || then.digest !== now.digest);
   };
-  if (project !== undefined) return { kind: "project", path: project, hasChangedSince };
-  return name === undefined ? undefined : { kind: "packument", path: name, hasChangedSince };
+  if (project !== undefined) return { kind: "project", path: project, listFiles, hasChangedSince };
+  return name === undefined
+    ? undefined
+    : { kind: "packument", path: name, listFiles, hasChangedSince };
 }
 
 /** Returns the files that apt and dnf request to update from each index, as far as the budget allows. */

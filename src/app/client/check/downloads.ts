@@ -141,9 +141,7 @@ async function judgeResponse(
     return response.status === 200
       ? { kind: "altered", detail: "it is not published, but something is served in its place" }
       : undefined;
-  return (
-    judgePage(response) ?? judgeProject(response, target.path) ?? judgeAge(response, source, target)
-  );
+  return judgePage(response) ?? judgeAge(response, source, target);
 }
 
 const staleFailure = (height: number, source: Source): Failure => ({
@@ -155,21 +153,23 @@ const staleFailure = (height: number, source: Source): Failure => ({
 const judgePage = (response: UserResponse): Failure | undefined =>
   response.status === 200 ? undefined : statusFailure(response);
 
-/** The page of a Python project names its files, which begin with its name. */
-function judgeProject({ start }: UserResponse, path: string): Failure | undefined {
-  const [word = ""] = path.slice(path.lastIndexOf("/") + 1).split(/\W/);
-  return start.toString().toLowerCase().includes(word.toLowerCase()) ? undefined : otherPage;
-}
-
-/** Hosts adapt a page to its request, so its height is compared instead of its bytes. */
+/**
+ * Hosts and exports adapt a page, so its bytes cannot be compared. A host names the page's height. Any other page must
+ * list the files that the certified one does.
+ */
 async function judgeAge(
-  { headers }: UserResponse,
+  { headers, start, digest }: UserResponse,
   source: Source,
-  { hasChangedSince }: PageTarget,
+  { hasChangedSince, listFiles }: PageTarget,
 ): Promise<Failure | undefined> {
   const height = Number(headers["smalti-height"]);
-  const isEarlier = Number.isInteger(height) && height > 0 && height < source.height;
-  return isEarlier && (await hasChangedSince(height)) ? staleFailure(height, source) : undefined;
+  if (Number.isInteger(height) && height > 0)
+    return height < source.height && (await hasChangedSince(height))
+      ? staleFailure(height, source)
+      : undefined;
+  const listed = new Set(start.toString().split(/[/"#]/));
+  const missing = digest && (await listFiles()).find((name) => !listed.has(name));
+  return missing ? { kind: "stale", detail: `it does not list ${missing}` } : undefined;
 }
 
 const otherPage: Failure = { kind: "altered", detail: "it is another page" };
@@ -177,6 +177,12 @@ const otherPage: Failure = { kind: "altered", detail: "it is another page" };
 function judge(response: UserResponse, target: FileTarget): Failure | undefined {
   const { kind, file } = target;
   const isServed = response.status === 200 && response.digest === file.digest;
+  // npm undoes an encoding that it has not asked for, and then finds another hash.
+  if (isServed && response.headers["content-encoding"] && /\/-\/[^/]+\.tgz$/.test(target.path))
+    return {
+      kind: "altered",
+      detail: "it has a Content-Encoding, so npm unpacks it and refuses its hash",
+    };
   if (kind === "file")
     return isServed ? undefined : (judgePage(response) ?? judgeBody(response, target));
   return isServed && !/immutable/.test(response.headers["cache-control"] ?? "")

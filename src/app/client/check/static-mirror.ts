@@ -12,7 +12,7 @@ import { getAsUser } from "../audit/index.ts";
 import { certifiedRules, probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
-import { type Certified, entryAt } from "./certified.ts";
+import type { Certified } from "./certified.ts";
 import {
   type Coverage,
   countDownloads,
@@ -108,7 +108,9 @@ export async function checkStaticMirror(
     const rules = await certifiedRules(newest.trust, servers).catch(() => []);
     const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
     const count = countDownloads(coverage, url);
-    const failed = await firstFailure(targets, { count, own, newest });
+    const failed = await firstFailure(targets, count, head);
+    if (failed && !(await isCurrent(await latest(newest), failed.target)))
+      return [unsettledFinding(url, failed.target)];
     if (failed) return [downloadFinding(url, failed.target, failed.failure, code)];
     return isVital ? indexFindings({ ...own, rules }, indices, coverage) : [];
   };
@@ -120,22 +122,15 @@ export async function checkStaticMirror(
   return { lag, findings };
 }
 
-/** A mirror's own state, the newest one, and the count of its downloads. */
-interface MirrorStates {
-  readonly count: DownloadCount;
-  readonly own: Certified;
-  readonly newest: Certified & { readonly trust: EpochTrust };
-}
-
 async function firstFailure(
   targets: readonly Target[],
-  states: MirrorStates,
+  count: DownloadCount,
+  { height }: VerifiedHead,
 ): Promise<{ readonly target: Target; readonly failure: Failure } | undefined> {
-  const { count, own } = states;
   // An exporter keeps deleted files for a while.
   for (const target of targets.filter(({ kind }) => kind !== "deleted")) {
-    const failure = await download({ url: count.url, height: own.head.height }, target);
-    const reason = failure && (await excuse(target, failure, states));
+    const failure = await download({ url: count.url, height }, target);
+    const reason = failure && notExported(target, failure);
     if (reason !== undefined) skip(count, reason);
     else if (failure === undefined) count.verified++;
     else return { target, failure };
@@ -143,28 +138,21 @@ async function firstFailure(
   return undefined;
 }
 
-/** Only evidence of a later state excuses a response: the mirror proves one by now, or it serves the newest file. */
-async function excuse(
-  target: Target,
-  failure: Failure,
-  { count: { url }, own, newest }: MirrorStates,
-): Promise<SkipReason | undefined> {
-  if (target.kind === "generated") return "generated";
-  // An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`.
-  if (target.kind === "packument" || target.kind === "project")
-    return failure.kind === "address" ? undefined : "pages";
-  const { head = own.head } = (await staticHead(newest.trust, url)) ?? {};
-  if (!(await isCurrent({ client: own.client, head }, target))) return "changed";
-  // An exporter writes the files of a state before its proof, and removes what is taken down before that.
-  const now = await latest(newest);
-  if (await isCurrent(now, target)) return undefined;
-  const file = await entryAt(now, target.path);
-  const isGone = file?.kind !== "file" || ("file" in target && file.digest === target.file.digest);
-  const next: Target = isGone
-    ? { kind: "absent", path: target.path }
-    : { kind: "file", path: target.path, file };
-  return (await download({ url, height: now.head.height }, next)) ? undefined : "changed";
+/** An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`. */
+function notExported({ kind }: Target, failure: Failure): SkipReason | undefined {
+  if (kind === "generated") return "generated";
+  const isPage = kind === "packument" || kind === "project";
+  return isPage && failure.kind === "status" ? "pages" : undefined;
 }
+
+/** A copy is no atomic step, so nothing is known about a mirror whose files differ from the state that it proves. */
+const unsettledFinding = (url: string, { path }: Target): HealthFinding =>
+  conclusion(
+    "not-probed",
+    `${url} was not checked, and may not work: ${oneLine(path, 300)} is not the file that it proves, and has changed since. An update is running there, or has stopped halfway`,
+    `check it again; if that recurs, ${laggingCure}`,
+    url,
+  );
 
 const unknownLag = (url: string): HealthFinding =>
   conclusion(

@@ -29,6 +29,8 @@ export type Target =
   | {
       readonly kind: "project" | "packument";
       readonly path: string;
+      /** The names of the files that the certified page lists. */
+      readonly listFiles: () => Promise<readonly string[]>;
       /** Whether the page was another one at an earlier height. */
       readonly hasChangedSince: (height: number) => Promise<boolean>;
     };

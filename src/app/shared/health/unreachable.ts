@@ -15,7 +15,10 @@ export const curesOfAddress: readonly (readonly [RegExp, string])[] = [
     /\b(CERT_|CRL_|INVALID_(CA|PURPOSE)|PATH_LENGTH_|ERROR_IN_CERT|ERR_TLS_)|certificate/,
     `give ${proxy} a valid certificate for a web server`,
   ],
-  [/\b(EPROTO\b|ERR_SSL_)/, `let ${proxy} speak TLS on that port`],
+  [
+    /\b(EPROTO\b|ERR_SSL_)/,
+    `let ${proxy} speak TLS on that port, with a certificate for this name`,
+  ],
   [
     /\b(ENOTFOUND|EAI_AGAIN)/,
     "correct the DNS record of that name, or the resolver of this machine",
