@@ -10,7 +10,7 @@ import { createTestnet } from "../../../src/app/host/setup/index.ts";
 import type { HealthFinding } from "../../../src/app/shared/health/index.ts";
 import { dearmour } from "../../../src/app/shared/signatures/index.ts";
 import { put, sha } from "../../support/clients/ecosystem.ts";
-import { debOf, npmOf } from "../../support/clients/package-files.ts";
+import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { Net, smalti, until } from "../../support/hosts/net.ts";
 import { serveStatic } from "../../support/http/download-site.ts";
@@ -46,7 +46,9 @@ describe("check follows the paths of users", () => {
     await net.must("key", "sign", "archive", "repo/dists/*/Release");
     await put(at("in/1.deb"), debOf("demo", "1"));
     await put(at("in/1.tgz"), npmOf("@demo/thing", "1.0.0"));
-    await net.must("add", "repo", at("in/1.deb"), at("in/1.tgz"));
+    const wheel = at("in/demo-2.0+cpu-py3-none-any.whl");
+    await put(wheel, wheelOf("demo", "2.0+cpu"));
+    await net.must("add", "repo", at("in/1.deb"), at("in/1.tgz"), wheel);
     await put(at("files/large"), randomBytes(400_000));
     await publish("first");
   });
@@ -172,6 +174,12 @@ describe("check follows the paths of users", () => {
       /^\/repo\/@demo%2fthing$/,
       (_, response) => void response.end('{"versions":{}}'),
       /does not list thing-1.0.0.tgz.* → purge the cache/,
+    ],
+    [
+      "a page for pip has no height, and lacks a file whose name is escaped",
+      /\/simple\/demo\/$/,
+      (_, response) => void response.end("<h1>demo</h1>"),
+      /does not list demo-2.0\+cpu/,
     ],
     [
       "a tarball is labelled as encoded",

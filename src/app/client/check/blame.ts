@@ -77,15 +77,18 @@ export function hostCure({ kind, hostCode = "" }: Failure): string {
 const exportAgain = "export that directory again, and copy all of it to the web server";
 
 /** The cure for a failure of a web server with an exported copy. */
-export function staticCure({ kind, detail }: Failure): string {
+export function staticCure(
+  { kind, detail }: Failure,
+  { isForNpm }: { readonly isForNpm: boolean },
+): string {
   if (/^HTTP 40[13]/.test(detail))
     return "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules";
   if (/^HTTP (429|503)/.test(detail))
     return "raise the rate limits of the web server, and see its error log";
   if (kind === "transfer") return "see the error log of the web server";
   if (kind === "slow") return "raise the bandwidth limit of the web server";
-  if (kind === "address")
-    return "export with the public URL of that directory in --external, and correct the redirects of the web server";
+  if (kind === "address" || isForNpm)
+    return "export with the public URL of that directory in --external, and copy all of it to the web server; let that serve index.html for a directory; correct its redirects, and purge its cache";
   return `${exportAgain.replace("export", "export --checksum")}; purge a cache in front of it, and let it send files unchanged`;
 }
 

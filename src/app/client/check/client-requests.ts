@@ -1,5 +1,6 @@
 // The requests that apt, dnf, npm and pip make before a package. `repository-guide.test.ts` compares them with real ones.
 
+import { unescape as decodePercent } from "node:querystring";
 import type { KeyRule } from "../../../core/mirror/index.ts";
 import { keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
@@ -7,19 +8,42 @@ import { neededLists } from "./index-contents.ts";
 import { type Index, isRpmDirectory, readFile, readIndex } from "./index-file.ts";
 import { type IndexSearch, interleaved, shuffled, treeOf } from "./index-search.ts";
 import { containsKey } from "./index-signature.ts";
-import { type Target, wholeBytesMax } from "./targets.ts";
+import { isCurrent, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What is downloaded for all indices together. */
 const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };
+
+/** A page that lacks more versions than this is not examined further. */
+const withheldMax = 1000;
+
+/** Returns the names of the packages to which a page for pip or npm links. */
+const filesIn = (page: Buffer | undefined): ReadonlySet<string> =>
+  new Set(
+    String(page)
+      .split(/[/"'#?]/)
+      .filter((word) => /^[^\s<>]{1,250}\.(tgz|whl|zip|tar\.\w+)$/.test(word))
+      .map((word) => decodePercent(word)),
+  );
 
 /** The page that pip or npm requests before a file. */
 export function pageOf(state: Certified, path: string): Target | undefined {
   const [, project, name] =
     /^(.*\/simple\/[^/]+)\/index\.html$|^(.*)\/-\/[^/]+\.tgz$/.exec(path) ?? [];
   const file = project ? path : `${name}/index.json`;
-  const listFiles = async (): Promise<readonly string[]> =>
-    String(await readFile(state, file)).match(/(?<=\/)[\w.-]{1,200}\.(tgz|whl|tar\.gz)(?=["#])/g) ??
-    [];
+  const findMissing = async (served: Buffer): Promise<string | undefined> => {
+    const missing = filesIn(await readFile(state, file)).difference(filesIn(served));
+    for (const one of missing.values().take(withheldMax)) {
+      // An export leaves out the versions that are taken down.
+      const tarball = `${name}/-/${one}`;
+      const entry = project ? undefined : await entryAt(state, tarball);
+      if (
+        entry?.kind !== "file" ||
+        (await isCurrent(state, { kind: "file", path: tarball, file: entry }))
+      )
+        return one;
+    }
+    return undefined;
+  };
   const hasChangedSince = async (height: number): Promise<boolean> => {
     // The hosts need not keep earlier heights.
     const head = await state.client.head(height).catch(() => state.head);
@@ -28,10 +52,11 @@ export function pageOf(state: Certified, path: string): Target | undefined {
     );
     return now?.kind === "file" && (then?.kind !== "file" || then.digest !== now.digest);
   };
-  if (project !== undefined) return { kind: "project", path: project, listFiles, hasChangedSince };
+  if (project !== undefined)
+    return { kind: "project", path: project, findMissing, hasChangedSince };
   return name === undefined
     ? undefined
-    : { kind: "packument", path: name, listFiles, hasChangedSince };
+    : { kind: "packument", path: name, findMissing, hasChangedSince };
 }
 
 /** Returns the files that apt and dnf request to update from each index, as far as the budget allows. */

@@ -160,16 +160,17 @@ const judgePage = (response: UserResponse): Failure | undefined =>
 async function judgeAge(
   { headers, start, digest }: UserResponse,
   source: Source,
-  { hasChangedSince, listFiles }: PageTarget,
+  { hasChangedSince, findMissing }: PageTarget,
 ): Promise<Failure | undefined> {
   const height = Number(headers["smalti-height"]);
   if (Number.isInteger(height) && height > 0)
     return height < source.height && (await hasChangedSince(height))
       ? staleFailure(height, source)
       : undefined;
-  const listed = new Set(start.toString().split(/[/"#]/));
-  const missing = digest && (await listFiles()).find((name) => !listed.has(name));
-  return missing ? { kind: "stale", detail: `it does not list ${missing}` } : undefined;
+  const missing = digest && (await findMissing(start));
+  return missing
+    ? { kind: "stale", detail: `it does not list ${oneLine(missing, 250)}` }
+    : undefined;
 }
 
 const otherPage: Failure = { kind: "altered", detail: "it is another page" };
@@ -242,6 +243,8 @@ async function downloadPackage(source: Source, target: PageTarget): Promise<Fail
     return otherPage;
   const [manifest] = Object.values(Object(versions));
   const tarball: unknown = Object(Object(manifest).dist).tarball;
+  if (typeof tarball === "string" && !URL.canParse(tarball))
+    return { kind: "address", detail: "its addresses are relative, which npm cannot use" };
   if (typeof tarball !== "string" || !tarball.includes(`/${path}/-/`)) return undefined;
   const base = tarball.slice(0, tarball.lastIndexOf(`/${path}/-/`));
   const isUsable = base === url || (await isOtherAddress(base, url, tarball));

@@ -25,8 +25,8 @@ import { indexFindings } from "./indices.ts";
 import { survey } from "./survey.ts";
 import { isCurrent, type Target } from "./targets.ts";
 
-/** An exporter may take this long for an update, and verifying clients refuse a state of this age; seconds. */
-const agesS = { grace: 30, stale: 86_400 };
+/** The time that an exporter may take for an update, and the ages at which `light` and other clients refuse a state; seconds. */
+const agesS = { grace: 30, staleForLight: 3600, stale: 86_400 };
 
 /** A web server with an exported copy, and the state that it proves. */
 export interface StaticMirror {
@@ -116,7 +116,7 @@ export async function checkStaticMirror(
   };
   const findings = [
     ...lagFindings(lag, code),
-    ...(servers.length === 1 ? [unknownLag(url)] : []),
+    ...((await isCompared(url, newest)) ? [] : [unknownLag(url)]),
     ...(await probed(url, tryDownloads)),
   ];
   return { lag, findings };
@@ -154,6 +154,16 @@ const unsettledFinding = (url: string, { path }: Target): HealthFinding =>
     url,
   );
 
+/** Whether any server besides the mirror proves a state. */
+function isCompared(url: string, { client }: Certified): Promise<boolean> {
+  const { sources } = poolOf(client);
+  const proves = async (server: string): Promise<true> =>
+    (await sources.head(server, undefined, { timeoutMs: 3000 })).ok || Promise.reject();
+  return Promise.any(client.servers.filter((server) => server !== url).map(proves)).catch(
+    () => false,
+  );
+}
+
 const unknownLag = (url: string): HealthFinding =>
   conclusion(
     "lag-unknown",
@@ -164,13 +174,18 @@ const unknownLag = (url: string): HealthFinding =>
 
 function downloadFinding(
   url: string,
-  { path }: Target,
+  { kind, path }: Target,
   failure: Failure,
   code: "downloads-fail" | "url-faulty",
 ): HealthFinding {
   if (failure.kind === "unfollowed") return unfollowedFinding(url, failure);
   const why = `users cannot download ${url}/${oneLine(path, 300)}: ${failure.detail}`;
-  return conclusion(failure.kind === "slow" ? "url-faulty" : code, why, staticCure(failure), url);
+  return conclusion(
+    failure.kind === "slow" ? "url-faulty" : code,
+    why,
+    staticCure(failure, { isForNpm: kind === "packument" }),
+    url,
+  );
 }
 
 async function latest({ client }: Certified): Promise<Certified> {
@@ -197,6 +212,10 @@ function lagFindings(
   if (confirmedS > agesS.stale) {
     const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so verifying clients refuse it`;
     return [conclusion(code, why, laggingCure, url)];
+  }
+  if (confirmedS > agesS.staleForLight) {
+    const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so smalti light refuses it`;
+    return [conclusion("mirror-behind", why, laggingCure, url)];
   }
   if (height >= newest) return [];
   const why = `${url} serves height ${height} of ${newest}, and has lacked an update for ${formatAge(behindS)}`;

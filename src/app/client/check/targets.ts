@@ -29,8 +29,8 @@ export type Target =
   | {
       readonly kind: "project" | "packument";
       readonly path: string;
-      /** The names of the files that the certified page lists. */
-      readonly listFiles: () => Promise<readonly string[]>;
+      /** Returns a file that the certified page lists, and that a served one lacks. */
+      readonly findMissing: (served: Buffer) => Promise<string | undefined>;
       /** Whether the page was another one at an earlier height. */
       readonly hasChangedSince: (height: number) => Promise<boolean>;
     };
