@@ -173,13 +173,25 @@ describe("check follows the paths of users", () => {
       "a page for npm has no height, and lacks a version",
       /^\/repo\/@demo%2fthing$/,
       (_, response) => void response.end('{"versions":{}}'),
-      /does not list thing-1.0.0.tgz.* → purge the cache/,
+      /does not list version 1.0.0.* → purge the cache/,
     ],
     [
-      "a page for pip has no height, and lacks a file whose name is escaped",
+      "a page for pip is another one",
       /\/simple\/demo\/$/,
       (_, response) => void response.end("<h1>demo</h1>"),
-      /does not list demo-2.0\+cpu/,
+      /simple\/demo: it is not the published page/,
+    ],
+    [
+      "a page for npm lists a version that is gone",
+      /^\/repo\/@demo%2fthing$/,
+      (_, response) => void response.end('{"versions":{"1.0.0":{},"2.0.0":{}}}'),
+      /still lists version 2.0.0/,
+    ],
+    [
+      "a page for npm has old tags",
+      /^\/repo\/@demo%2fthing$/,
+      (_, response) => void response.end('{"dist-tags":{},"versions":{"1.0.0":{}}}'),
+      /it has other tags/,
     ],
     [
       "a tarball is labelled as encoded",
@@ -201,7 +213,9 @@ describe("check follows the paths of users", () => {
       /^\/repo\/@demo%2fthing$/,
       (_, response) => {
         const dist = { tarball: "http://127.0.0.1:1/repo/@demo/thing/-/thing-1.0.0.tgz" };
-        response.end(JSON.stringify({ versions: { "1.0.0": { dist } } }));
+        response.end(
+          JSON.stringify({ "dist-tags": { latest: "1.0.0" }, versions: { "1.0.0": { dist } } }),
+        );
       },
       /sends npm to http:\/\/127.0.0.1:1.* → set \[http\] external/,
     ],

@@ -1,62 +1,42 @@
 // The requests that apt, dnf, npm and pip make before a package. `repository-guide.test.ts` compares them with real ones.
 
-import { unescape as decodePercent } from "node:querystring";
+import { sha256 } from "../../../core/crypto/index.ts";
 import type { KeyRule } from "../../../core/mirror/index.ts";
 import { keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { neededLists } from "./index-contents.ts";
-import { type Index, isRpmDirectory, readFile, readIndex } from "./index-file.ts";
+import { type Index, isRpmDirectory, readIndex } from "./index-file.ts";
 import { type IndexSearch, interleaved, shuffled, treeOf } from "./index-search.ts";
 import { containsKey } from "./index-signature.ts";
-import { isCurrent, type Target, wholeBytesMax } from "./targets.ts";
+import { packumentDifference } from "./packuments.ts";
+import { storedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What is downloaded for all indices together. */
 const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };
 
-/** A page that lacks more versions than this is not examined further. */
-const withheldMax = 1000;
-
-/** Returns the names of the packages to which a page for pip or npm links. */
-const filesIn = (page: Buffer | undefined): ReadonlySet<string> =>
-  new Set(
-    String(page)
-      .split(/[/"'#?]/)
-      .filter((word) => /^[^\s<>]{1,250}\.(tgz|whl|zip|tar\.\w+)$/.test(word))
-      .map((word) => decodePercent(word)),
-  );
-
 /** The page that pip or npm requests before a file. */
-export function pageOf(state: Certified, path: string): Target | undefined {
+export function pageOf(path: string): PageRequest | undefined {
   const [, project, name] =
     /^(.*\/simple\/[^/]+)\/index\.html$|^(.*)\/-\/[^/]+\.tgz$/.exec(path) ?? [];
-  const file = project ? path : `${name}/index.json`;
-  const findMissing = async (served: Buffer): Promise<string | undefined> => {
-    const missing = filesIn(await readFile(state, file)).difference(filesIn(served));
-    for (const one of missing.values().take(withheldMax)) {
-      // An export leaves out the versions that are taken down.
-      const tarball = `${name}/-/${one}`;
-      const entry = project ? undefined : await entryAt(state, tarball);
-      if (
-        entry?.kind !== "file" ||
-        (await isCurrent(state, { kind: "file", path: tarball, file: entry }))
-      )
-        return one;
-    }
-    return undefined;
+  if (project !== undefined) return { kind: "project", path: project };
+  return name === undefined ? undefined : { kind: "packument", path: name };
+}
+
+/** The request for a page. */
+export interface PageRequest {
+  readonly kind: "project" | "packument";
+  readonly path: string;
+}
+
+/** Returns the target for a page, unless that is absent or too large, and the redirect that leads to it. */
+export async function pageTargets(state: Certified, page: PageRequest): Promise<readonly Target[]> {
+  const file = await entryAt(state, storedPath(page));
+  if (file?.kind !== "file" || file.size > wholeBytesMax / 2) return [];
+  const compare = async (served: Buffer): Promise<string | undefined> => {
+    if (page.kind === "packument") return packumentDifference(state, { ...page, file }, served);
+    return sha256(served) === file.digest ? undefined : "it is not the published page";
   };
-  const hasChangedSince = async (height: number): Promise<boolean> => {
-    // The hosts need not keep earlier heights.
-    const head = await state.client.head(height).catch(() => state.head);
-    const [then, now] = await Promise.all(
-      [{ ...state, head }, state].map((one) => entryAt(one, file)),
-    );
-    return now?.kind === "file" && (then?.kind !== "file" || then.digest !== now.digest);
-  };
-  if (project !== undefined)
-    return { kind: "project", path: project, findMissing, hasChangedSince };
-  return name === undefined
-    ? undefined
-    : { kind: "packument", path: name, findMissing, hasChangedSince };
+  return [{ ...page, file, compare }, ...(await redirectTo(state, page))];
 }
 
 /** Returns the files that apt and dnf request to update from each index, as far as the budget allows. */
@@ -122,9 +102,9 @@ function keyRequests({
 }
 
 /** Those commands lead npm and pip to a page through a redirect, if smalti writes the repository. */
-export async function redirectTo(
+async function redirectTo(
   state: Certified,
-  { kind, path }: Target,
+  { kind, path }: PageRequest,
 ): Promise<readonly Target[]> {
   const isPython = kind === "project";
   const [, base = "", name = ""] = /^(.*?)\/((?:@[^/]+\/)?[^/]+)$/.exec(path) ?? [];

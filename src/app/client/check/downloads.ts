@@ -1,7 +1,14 @@
 // Requests things as users do, and says in what way a response is wrong.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { codeOf, encodePath, limits, messageOf, toHex } from "../../../core/base/index.ts";
+import {
+  codeOf,
+  encodePath,
+  limits,
+  messageOf,
+  toHex,
+  unreachable,
+} from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { headEndpoint } from "../../shared/api/index.ts";
 import type { HealthFinding } from "../../shared/health/index.ts";
@@ -9,9 +16,9 @@ import { conclusion, oneLine } from "../../shared/health/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
-import { type File, type Target, wholeBytesMax } from "./targets.ts";
+import { type Target, wholeBytesMax } from "./targets.ts";
 
-type FileTarget = Extract<Target, { readonly file: File }>;
+type FileTarget = Extract<Target, { readonly kind: "file" | "deleted" }>;
 type PageTarget = Extract<Target, { readonly kind: "project" | "packument" }>;
 
 /** What is wrong with a response. */
@@ -40,7 +47,7 @@ const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
 /** Any other response must be complete within this time, milliseconds. */
 const otherBudgetMs = 15_000;
 const burstRequests = 20;
-const packumentBytesMax = 4 * 1024 * 1024;
+const npmAccepts = "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8";
 /** A host may be switching to a new height, or repairing a file. */
 const retryMs = 1500;
 
@@ -115,18 +122,30 @@ function statusFailure({ status, start }: UserResponse): Failure {
 }
 
 async function attempt(source: Source, target: Target): Promise<Failure | undefined> {
-  const url = `${source.url}/${encodePath(target.path)}${target.kind === "project" ? "/" : ""}`;
-  if (target.kind === "packument") return downloadPackage(source, target);
-  const size = "file" in target ? target.file.size : packumentBytesMax;
-  const isLarge = size > limits.packedBlobBytesMax && target.kind === "file";
-  const bytesMax = Math.min(size, wholeBytesMax);
-  const request = { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, ...(isLarge && large) };
-  const headers = "agent" in target ? { "user-agent": target.agent } : {};
-  const response = await getAsUser(url, { ...request, headers });
+  const response = await getAsUser(`${source.url}/${spell(target)}`, requestFor(target));
   const height = Number(response.headers["smalti-height"] ?? Number.NaN);
   const failure = await judgeResponse(response, source, target);
   if (failure === undefined || failure.kind === "slow" || Number.isNaN(height)) return failure;
   return height < source.height ? staleFailure(height, source) : { ...failure, height };
+}
+
+/** Returns the path as the client spells it. */
+function spell({ kind, path }: Target): string {
+  if (kind === "project") return `${encodePath(path)}/`;
+  return kind === "packument"
+    ? encodePath(path).replace(/\/(?:@|%40)([^/]+)\/([^/]+)$/, "/@$1%2f$2")
+    : encodePath(path);
+}
+
+function requestFor(target: Target): Parameters<typeof getAsUser>[1] {
+  const isFile = target.kind === "file" || target.kind === "deleted";
+  const bytesMax = Math.min(isFile ? target.file.size : Infinity, wholeBytesMax);
+  const isLarge = bytesMax > limits.packedBlobBytesMax && target.kind === "file";
+  const headers = {
+    ...("agent" in target && { "user-agent": target.agent }),
+    ...(target.kind === "packument" && { accept: npmAccepts }),
+  };
+  return { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, headers, ...(isLarge && large) };
 }
 
 async function judgeResponse(
@@ -134,14 +153,23 @@ async function judgeResponse(
   source: Source,
   target: Target,
 ): Promise<Failure | undefined> {
-  if ("file" in target) return judge(response, target);
-  if (target.kind === "generated")
-    return judgePage(response) ?? (target.accepts(response.start) ? undefined : otherPage);
-  if (target.kind === "absent")
-    return response.status === 200
-      ? { kind: "altered", detail: "it is not published, but something is served in its place" }
-      : undefined;
-  return judgePage(response) ?? judgeAge(response, source, target);
+  switch (target.kind) {
+    case "file":
+    case "deleted":
+      return judge(response, target);
+    case "generated":
+      return judgeStatus(response) ?? (target.accepts(response.start) ? undefined : otherPage);
+    case "absent":
+      return response.status === 200
+        ? { kind: "altered", detail: "it is not published, but something is served in its place" }
+        : undefined;
+    case "project":
+      return judgePage(response, target);
+    case "packument":
+      return (await judgePage(response, target)) ?? judgeTarballUrl(response, source, target);
+    default:
+      return unreachable(target);
+  }
 }
 
 const staleFailure = (height: number, source: Source): Failure => ({
@@ -150,27 +178,17 @@ const staleFailure = (height: number, source: Source): Failure => ({
   height,
 });
 
-const judgePage = (response: UserResponse): Failure | undefined =>
+const judgeStatus = (response: UserResponse): Failure | undefined =>
   response.status === 200 ? undefined : statusFailure(response);
 
-/**
- * Hosts and exports adapt a page, so its bytes cannot be compared. A host names the page's height. Any other page must
- * list the files that the certified one does.
- */
-async function judgeAge(
-  { headers, start, digest }: UserResponse,
-  source: Source,
-  { hasChangedSince, findMissing }: PageTarget,
+async function judgePage(
+  response: UserResponse,
+  { compare }: PageTarget,
 ): Promise<Failure | undefined> {
-  const height = Number(headers["smalti-height"]);
-  if (Number.isInteger(height) && height > 0)
-    return height < source.height && (await hasChangedSince(height))
-      ? staleFailure(height, source)
-      : undefined;
-  const missing = digest && (await findMissing(start));
-  return missing
-    ? { kind: "stale", detail: `it does not list ${oneLine(missing, 250)}` }
-    : undefined;
+  if (response.status !== 200) return statusFailure(response);
+  if (response.digest === undefined) return { kind: "slow", detail: "it arrives too slowly" };
+  const difference = await compare(response.start);
+  return difference === undefined ? undefined : { kind: "stale", detail: oneLine(difference, 250) };
 }
 
 const otherPage: Failure = { kind: "altered", detail: "it is another page" };
@@ -185,7 +203,7 @@ function judge(response: UserResponse, target: FileTarget): Failure | undefined 
       detail: "it has a Content-Encoding, so npm unpacks it and refuses its hash",
     };
   if (kind === "file")
-    return isServed ? undefined : (judgePage(response) ?? judgeBody(response, target));
+    return isServed ? undefined : (judgeStatus(response) ?? judgeBody(response, target));
   return isServed && !/immutable/.test(response.headers["cache-control"] ?? "")
     ? { kind: "stale", detail: "it was deleted, and is still served" }
     : undefined;
@@ -223,21 +241,12 @@ function hasWrongChunk(start: Buffer, chunks: Uint8Array = new Uint8Array(0)): b
   );
 }
 
-/** Requests the page of a package as npm does, and then the tarball at the address that it names. */
-async function downloadPackage(source: Source, target: PageTarget): Promise<Failure | undefined> {
-  const [{ url }, { path }] = [source, target];
-  const spelled = encodePath(path).replace(/\/(?:@|%40)([^/]+)\/([^/]+)$/, "/@$1%2f$2");
-  const request = {
-    bytesMax: packumentBytesMax,
-    keptBytes: packumentBytesMax,
-    budgetMs: otherBudgetMs,
-  };
-  const headers = { accept: "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8" };
-  const page = await getAsUser(`${url}/${spelled}`, { ...request, headers });
-  const failure = judgePage(page) ?? (await judgeAge(page, source, target));
-  if (failure !== undefined) return failure;
-  if (page.digest === undefined && page.length <= packumentBytesMax)
-    return { kind: "slow", detail: "it arrives too slowly" };
+/** Requests a tarball at the address that a page for npm names. */
+async function judgeTarballUrl(
+  page: UserResponse,
+  { url }: Source,
+  { path }: PageTarget,
+): Promise<Failure | undefined> {
   const { versions } = parseLeniently(page.start.toString());
   if (versions === undefined && !page.start.toString("latin1", 0, 1).startsWith("{"))
     return otherPage;

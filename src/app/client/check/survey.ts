@@ -14,9 +14,9 @@ import { sampleFiles } from "../audit/index.ts";
 import { streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
-import { indexTargets, pageOf, redirectTo } from "./client-requests.ts";
+import { indexTargets, type PageRequest, pageOf, pageTargets } from "./client-requests.ts";
 import { type IndexSearch, searchIndices } from "./index-search.ts";
-import { type File, type Target, wholeBytesMax } from "./targets.ts";
+import { type File, storedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What to request, and where the indices of repositories are. */
 export interface Survey {
@@ -75,18 +75,19 @@ export async function survey(
   state: Certified,
   { trees, rules }: { readonly trees?: readonly string[]; readonly rules: readonly KeyRule[] },
 ): Promise<Survey> {
-  const [small, large, pages] = [1, 2, 3].map(() => new OneOfEach<Target>());
+  const [small, large] = [new OneOfEach<Target>(), new OneOfEach<Target>()];
+  const pages = new OneOfEach<PageRequest>();
   const links = new OneOfEach<string>();
   const isChosen = (path: string): boolean => {
     const [tree = ""] = path.split("/");
     return isPlainTreeName(tree) && tree !== noticesTree && (trees?.includes(tree) ?? true);
   };
   const onFile = (path: string, file: File): void => {
-    const page = pageOf(state, path);
-    if (page) pages?.offer(`${page.kind} ${path.includes("@")}`, page);
+    const page = pageOf(path);
+    if (page) pages.offer(`${page.kind} ${path.includes("@")}`, page);
     if (path.includes(markerDirectory)) return;
     const chosen = file.size > limits.packedBlobBytesMax ? large : small;
-    for (const kind of kindsOf(path, file)) chosen?.offer(kind, { kind: "file", path, file });
+    for (const kind of kindsOf(path, file)) chosen.offer(kind, { kind: "file", path, file });
   };
   const onEntry = (path: string, entry: Entry): void => {
     if (!isChosen(path)) return;
@@ -103,15 +104,15 @@ export async function survey(
     ...ofIndices,
     ...(await Promise.all(links.items.map((link) => throughLink(state, link)))).flat(),
     ...(await recentChanges(state)).filter(({ path }) => isChosen(path)),
-    ...(await Promise.all((pages?.items ?? []).map((page) => redirectTo(state, page)))).flat(),
-    ...[small, pages, large].flatMap((one) => one?.items ?? []),
+    ...(await Promise.all(pages.items.map((page) => pageTargets(state, page)))).flat(),
+    ...[small, large].flatMap(({ items }) => items),
   ];
   const notices = await viewOfState(state.client, state.head).notices();
   const targets: Target[] = [];
   for (const target of all.filter(({ path }, i) => all.findIndex((one) => one.path === path) === i))
     if (
       !("file" in target) ||
-      (await notices.covering(target.path, target.file.digest)).length === 0
+      (await notices.covering(storedPath(target), target.file.digest)).length === 0
     )
       targets.push(await withChunks(state, target));
   return { targets, indices };

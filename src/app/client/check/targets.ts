@@ -29,22 +29,28 @@ export type Target =
   | {
       readonly kind: "project" | "packument";
       readonly path: string;
-      /** Returns a file that the certified page lists, and that a served one lacks. */
-      readonly findMissing: (served: Buffer) => Promise<string | undefined>;
-      /** Whether the page was another one at an earlier height. */
-      readonly hasChangedSince: (height: number) => Promise<boolean>;
+      /** The `index.html` or `index.json` in that directory. */
+      readonly file: File;
+      /** Returns how a served page differs from that file. */
+      readonly compare: (served: Buffer) => Promise<string | undefined>;
     };
 
 /** Larger files are not read to their end, bytes. */
 export const wholeBytesMax: number = 16 * 1024 * 1024;
 
+/** Returns the path of the file that is served for a request. */
+export function storedPath({ kind, path }: Pick<Target, "kind" | "path">): string {
+  if (kind === "project") return `${path}/index.html`;
+  return kind === "packument" ? `${path}/index.json` : path;
+}
+
 /** Whether a target still is what it was in the state that was surveyed. No server's claim excuses a response. */
 export async function isCurrent(state: Certified, target: Target): Promise<boolean> {
   if (target.kind === "generated") return true;
-  const entry = await entryAt(state, target.path);
+  const path = storedPath(target);
+  const entry = await entryAt(state, path);
   if (target.kind === "deleted" || target.kind === "absent") return entry === undefined;
-  if (!("file" in target)) return entry !== undefined;
   const notices = await viewOfState(state.client, state.head).notices();
   const isSame = entry?.kind === "file" && entry.digest === target.file.digest;
-  return isSame && (await notices.covering(target.path, entry.digest)).length === 0;
+  return isSame && (await notices.covering(path, entry.digest)).length === 0;
 }
