@@ -67,11 +67,11 @@ function coverageLines({ downloads, indices }: Coverage): readonly string[] {
     }),
   );
   const paths = indices.toSorted().map((path) => oneLine(path, 200));
-  const ofIndices = "the signature, dates and names, and the stored lists, of";
+  const ofIndices = "the signature, dates and suite name, and the stored lists, of";
   return [
     ...(verified.length > 0 ? [`checked: a sample of ${verified.join(", ")}`] : []),
     ...(paths.length > 0 ? [`checked: ${ofIndices} ${paths.join(", ")}`] : []),
     ...skipped,
-    "not checked: the other rules of package managers, their users' keys and settings, and copies that a cache keeps only for them",
+    "not checked: the other rules of package managers (such as an unchanged Origin), their users' keys and settings, and copies that a cache keeps only for them",
   ];
 }

@@ -6,16 +6,22 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
+import { download } from "../../../src/app/client/check/downloads.ts";
+import { survey } from "../../../src/app/client/check/survey.ts";
+import { certifiedRules } from "../../../src/app/client/health/index.ts";
+import { EpochTrust, MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { createTestnet } from "../../../src/app/host/setup/index.ts";
 import type { HealthFinding } from "../../../src/app/shared/health/index.ts";
 import { dearmour } from "../../../src/app/shared/signatures/index.ts";
+import { loadGenesis } from "../../../src/app/shared/trust-files/index.ts";
+import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import { put, sha } from "../../support/clients/ecosystem.ts";
 import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { Net, smalti, until } from "../../support/hosts/net.ts";
 import { serveStatic } from "../../support/http/download-site.ts";
 import { HostileServer, on } from "../../support/http/hostile-server.ts";
-import { passOn } from "../../support/http/local-server.ts";
+import { passOn, serveFor } from "../../support/http/local-server.ts";
 
 describe("check follows the paths of users", () => {
   let net: Net;
@@ -234,6 +240,53 @@ describe("check follows the paths of users", () => {
       assert.match(text, expected);
       assert.notEqual(code, 0);
     });
+
+  test("no target passes with a response that its client could not use", async (t) => {
+    await put(at("detached/dists/s/Release"), "SHA256:\n");
+    await net.must("publish", at("detached"), "detached");
+    t.after(() => net.must("rm", "detached", "--max-delete", "100%"));
+    const trust = new EpochTrust({
+      network: await loadGenesis(at("genesis.json")),
+      verifier: new Ed25519Verifier(),
+    });
+    const client = new MirrorClient({ trust, servers: [proxy.url], marks: "none" });
+    const head = await client.newestHead();
+    const rules = await certifiedRules(trust, [proxy.url]);
+    const { targets } = await survey({ client, head }, { rules });
+    const wanted = targets.filter(({ kind }) => kind !== "deleted");
+    assert.equal(new Set(wanted.map(({ kind }) => kind)).size, 5);
+    const dist = { tarball: "http://127.0.0.1:1/repo/%40demo/thing/-/thing-1.0.0.tgz" };
+    const misdirecting = JSON.stringify({
+      "dist-tags": { latest: "1.0.0" },
+      versions: { "1.0.0": { dist } },
+    });
+    const responses = [
+      [200, ""],
+      [200, "<h1>Welcome</h1>"],
+      [200, "{}"],
+      [200, misdirecting],
+      [204, ""],
+      [401, ""],
+      [403, ""],
+      [404, ""],
+      [500, ""],
+    ] as const;
+    const url = await serveFor(t, (request, response) => {
+      const [code, body] = responses[Number(request.url?.split("/")[1])] ?? [];
+      response.writeHead(code ?? 500).end(body);
+    });
+    const passing = await Promise.all(
+      responses.flatMap(([code, body], i) =>
+        wanted.map(async (target) => {
+          const failure = await download({ url: `${url}/${i}`, height: head.height }, target);
+          return failure || (target.kind === "absent" && code === 404)
+            ? []
+            : [`${target.path}: ${code} ${body}`];
+        }),
+      ),
+    );
+    assert.deepEqual(passing.flat(), []);
+  });
 
   test("it names a public URL that it has not tried", async () => {
     const own = net.host("r0").http;

@@ -81,6 +81,8 @@ export function staticCure(
   { kind, detail }: Failure,
   { isForNpm }: { readonly isForNpm: boolean },
 ): string {
+  if (detail.endsWith("must get 404"))
+    return "let the web server respond with 404 for missing files (S3: allow everyone to list the bucket); or publish an InRelease";
   if (/^HTTP 40[13]/.test(detail))
     return "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules";
   if (/^HTTP (429|503)/.test(detail))

@@ -36,7 +36,9 @@ export async function pageTargets(state: Certified, page: PageRequest): Promise<
     if (page.kind === "packument") return packumentDifference(state, { ...page, file }, served);
     return sha256(served) === file.digest ? undefined : "it is not the published page";
   };
-  return [{ ...page, file, compare }, ...(await redirectTo(state, page))];
+  const target = { ...page, file, compare };
+  const via = await redirectTo(state, page);
+  return via ? [target, { ...target, via }] : [target];
 }
 
 /** Returns the files that apt and dnf request to update from each index, as far as the budget allows. */
@@ -98,28 +100,17 @@ function keyRequests({
   if (!isGenerated || stored.includes(path) || !(rule || keys[0])) return stored;
   const accepts = (body: Buffer): boolean =>
     rule ? containsKey(body, rule) : keys.some(({ bytes }) => bytes.equals(body));
-  return [...stored, { kind: "generated", path, accepts }];
+  return [...stored, { kind: "key", path, accepts }];
 }
 
 /** Those commands lead npm and pip to a page through a redirect, if smalti writes the repository. */
 async function redirectTo(
   state: Certified,
   { kind, path }: PageRequest,
-): Promise<readonly Target[]> {
-  const isPython = kind === "project";
+): Promise<{ readonly path: string; readonly agent: string } | undefined> {
   const [, base = "", name = ""] = /^(.*?)\/((?:@[^/]+\/)?[^/]+)$/.exec(path) ?? [];
-  const root = isPython ? base.replace(/\/simple$/, "") : base;
-  if (
-    (await entryAt(state, `${root}/${markerDirectory}/${isPython ? "python" : "npm"}`)) ===
-    undefined
-  )
-    return [];
-  return [
-    {
-      kind: "generated",
-      path: `${base}/.or/.get/${name}${isPython ? "/" : ""}`,
-      agent: isPython ? "pip/0 (smalti)" : "npm/0 (smalti)",
-      accepts: (body) => body.length > 0,
-    },
-  ];
+  const [root, format, agent] =
+    kind === "project" ? [base.replace(/\/simple$/, ""), "python", "pip"] : [base, "npm", "npm"];
+  const marker = await entryAt(state, `${root}/${markerDirectory}/${format}`);
+  return marker && { path: `${base}/.or/.get/${name}`, agent: `${agent}/0 (smalti)` };
 }

@@ -1,5 +1,6 @@
 // Requests things as users do, and says in what way a response is wrong.
 
+import { unescape as decodePercent } from "node:querystring";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   codeOf,
@@ -16,7 +17,7 @@ import { conclusion, oneLine } from "../../shared/health/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
-import { type Target, wholeBytesMax } from "./targets.ts";
+import { requestedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 type FileTarget = Extract<Target, { readonly kind: "file" | "deleted" }>;
 type PageTarget = Extract<Target, { readonly kind: "project" | "packument" }>;
@@ -54,6 +55,13 @@ const retryMs = 1500;
 /** Whether a host says that its operator withholds the file. */
 export const isWithheld = ({ detail, hostCode }: Failure): boolean =>
   hostCode !== undefined && detail.startsWith("HTTP 451");
+
+/** No update makes a proxy refuse a path, or explains a response from an earlier height. */
+export function mayFollowFromUpdate(failure: Failure, surveyed: number): boolean {
+  const { kind, detail, hostCode, height = surveyed } = failure;
+  if (height < surveyed) return false;
+  return kind !== "status" || hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
+}
 
 /** Requests a target. */
 export function download(source: Source, target: Target): Promise<Failure | undefined> {
@@ -130,7 +138,8 @@ async function attempt(source: Source, target: Target): Promise<Failure | undefi
 }
 
 /** Returns the path as the client spells it. */
-function spell({ kind, path }: Target): string {
+function spell(target: Target): string {
+  const [{ kind }, path] = [target, requestedPath(target)];
   if (kind === "project") return `${encodePath(path)}/`;
   return kind === "packument"
     ? encodePath(path).replace(/\/(?:@|%40)([^/]+)\/([^/]+)$/, "/@$1%2f$2")
@@ -142,7 +151,7 @@ function requestFor(target: Target): Parameters<typeof getAsUser>[1] {
   const bytesMax = Math.min(isFile ? target.file.size : Infinity, wholeBytesMax);
   const isLarge = bytesMax > limits.packedBlobBytesMax && target.kind === "file";
   const headers = {
-    ...("agent" in target && { "user-agent": target.agent }),
+    ...("via" in target && { "user-agent": target.via.agent }),
     ...(target.kind === "packument" && { accept: npmAccepts }),
   };
   return { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, headers, ...(isLarge && large) };
@@ -157,12 +166,10 @@ async function judgeResponse(
     case "file":
     case "deleted":
       return judge(response, target);
-    case "generated":
+    case "key":
       return judgeStatus(response) ?? (target.accepts(response.start) ? undefined : otherPage);
     case "absent":
-      return response.status === 200
-        ? { kind: "altered", detail: "it is not published, but something is served in its place" }
-        : undefined;
+      return judgeAbsence(response);
     case "project":
       return judgePage(response, target);
     case "packument":
@@ -189,6 +196,19 @@ async function judgePage(
   if (response.digest === undefined) return { kind: "slow", detail: "it arrives too slowly" };
   const difference = await compare(response.start);
   return difference === undefined ? undefined : { kind: "stale", detail: oneLine(difference, 250) };
+}
+
+/** apt goes on to the next name only after a 404. */
+function judgeAbsence(response: UserResponse): Failure | undefined {
+  if (response.status === 404) return undefined;
+  const { detail, hostCode } = statusFailure(response);
+  return response.status === 200
+    ? { kind: "altered", detail: "it is not published, but something is served in its place" }
+    : {
+        kind: "status",
+        detail: `${detail}, but a file that is not published must get 404`,
+        hostCode,
+      };
 }
 
 const otherPage: Failure = { kind: "altered", detail: "it is another page" };
@@ -254,9 +274,11 @@ async function judgeTarballUrl(
   const tarball: unknown = Object(Object(manifest).dist).tarball;
   if (typeof tarball === "string" && !URL.canParse(tarball))
     return { kind: "address", detail: "its addresses are relative, which npm cannot use" };
-  if (typeof tarball !== "string" || !tarball.includes(`/${path}/-/`)) return undefined;
-  const base = tarball.slice(0, tarball.lastIndexOf(`/${path}/-/`));
-  const isUsable = base === url || (await isOtherAddress(base, url, tarball));
+  // A package that was imported without its files keeps the address of its registry.
+  const plain = typeof tarball === "string" ? decodePercent(tarball) : "";
+  if (typeof tarball !== "string" || !plain.includes(`/${path}/-/`)) return undefined;
+  const base = plain.slice(0, plain.lastIndexOf(`/${path}/-/`));
+  const isUsable = base === decodePercent(url) || (await isOtherAddress(base, url, tarball));
   return isUsable
     ? undefined
     : { kind: "address", detail: `it sends npm to ${oneLine(base, 200)}` };

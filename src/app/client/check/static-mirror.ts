@@ -20,10 +20,10 @@ import {
   type SkipReason,
   skip,
 } from "./coverage.ts";
-import { download, type Failure, unfollowedFinding } from "./downloads.ts";
+import { download, type Failure, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
 import { survey } from "./survey.ts";
-import { isCurrent, type Target } from "./targets.ts";
+import { isCurrent, isGenerated, type Target } from "./targets.ts";
 
 /** The time that an exporter may take for an update, and the ages at which `light` and other clients refuse a state; seconds. */
 const agesS = { grace: 30, staleForLight: 3600, stale: 86_400 };
@@ -109,7 +109,11 @@ export async function checkStaticMirror(
     const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
     const count = countDownloads(coverage, url);
     const failed = await firstFailure(targets, count, head);
-    if (failed && !(await isCurrent(await latest(newest), failed.target)))
+    if (
+      failed &&
+      mayFollowFromUpdate(failed.failure, head.height) &&
+      !(await isCurrent(await latest(newest), failed.target))
+    )
       return [unsettledFinding(url, failed.target)];
     if (failed) return [downloadFinding(url, failed.target, failed.failure, code)];
     return isVital ? indexFindings({ ...own, rules }, indices, coverage) : [];
@@ -139,8 +143,9 @@ async function firstFailure(
 }
 
 /** An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`. */
-function notExported({ kind }: Target, failure: Failure): SkipReason | undefined {
-  if (kind === "generated") return "generated";
+function notExported(target: Target, failure: Failure): SkipReason | undefined {
+  const { kind } = target;
+  if (isGenerated(target)) return "generated";
   const isPage = kind === "packument" || kind === "project";
   return isPage && failure.kind === "status" ? "pages" : undefined;
 }

@@ -16,7 +16,7 @@ import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
 import { indexTargets, type PageRequest, pageOf, pageTargets } from "./client-requests.ts";
 import { type IndexSearch, searchIndices } from "./index-search.ts";
-import { type File, storedPath, type Target, wholeBytesMax } from "./targets.ts";
+import { type File, requestedPath, storedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What to request, and where the indices of repositories are. */
 export interface Survey {
@@ -108,8 +108,9 @@ export async function survey(
     ...[small, large].flatMap(({ items }) => items),
   ];
   const notices = await viewOfState(state.client, state.head).notices();
+  const paths = all.map(requestedPath);
   const targets: Target[] = [];
-  for (const target of all.filter(({ path }, i) => all.findIndex((one) => one.path === path) === i))
+  for (const target of all.filter((one, i) => paths.indexOf(requestedPath(one)) === i))
     if (
       !("file" in target) ||
       (await notices.covering(storedPath(target), target.file.digest)).length === 0

@@ -18,25 +18,29 @@ export type Target =
     }
   /** A file that clients try first, and that does not exist. */
   | { readonly kind: "absent"; readonly path: string }
-  /** A response that hosts generate, and exports lack. Some depend on the client's `User-Agent`. */
-  | {
-      readonly kind: "generated";
-      readonly path: string;
-      readonly agent?: string;
-      readonly accepts: (body: Buffer) => boolean;
-    }
+  /** A key that hosts generate. */
+  | { readonly kind: "key"; readonly path: string; readonly accepts: (body: Buffer) => boolean }
   /** The page of a Python project, or of an npm package. */
   | {
       readonly kind: "project" | "packument";
       readonly path: string;
       /** The `index.html` or `index.json` in that directory. */
       readonly file: File;
+      /** Another path that hosts redirect to the page, for clients with this `User-Agent`. */
+      readonly via?: { readonly path: string; readonly agent: string };
       /** Returns how a served page differs from that file. */
       readonly compare: (served: Buffer) => Promise<string | undefined>;
     };
 
 /** Larger files are not read to their end, bytes. */
 export const wholeBytesMax: number = 16 * 1024 * 1024;
+
+/** Whether only a host responds to a request, and an export cannot. */
+export const isGenerated = (target: Target): boolean => target.kind === "key" || "via" in target;
+
+/** Returns the path that is requested. */
+export const requestedPath = (target: Target): string =>
+  ("via" in target && target.via?.path) || target.path;
 
 /** Returns the path of the file that is served for a request. */
 export function storedPath({ kind, path }: Pick<Target, "kind" | "path">): string {
@@ -46,7 +50,7 @@ export function storedPath({ kind, path }: Pick<Target, "kind" | "path">): strin
 
 /** Whether a target still is what it was in the state that was surveyed. No server's claim excuses a response. */
 export async function isCurrent(state: Certified, target: Target): Promise<boolean> {
-  if (target.kind === "generated") return true;
+  if (target.kind === "key") return true;
   const path = storedPath(target);
   const entry = await entryAt(state, path);
   if (target.kind === "deleted" || target.kind === "absent") return entry === undefined;

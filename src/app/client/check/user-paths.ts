@@ -16,10 +16,11 @@ import {
   downloadHead,
   type Failure,
   isWithheld,
+  mayFollowFromUpdate,
   type Source,
   unfollowedFinding,
 } from "./downloads.ts";
-import type { Target } from "./targets.ts";
+import { isGenerated, requestedPath, type Target } from "./targets.ts";
 
 /** A host that responds at a URL which users request. */
 export interface PublicHost {
@@ -67,13 +68,6 @@ interface Plan {
 
 const request = (source: Source, target: Target | undefined): Promise<Failure | undefined> =>
   target ? download(source, target) : downloadHead(source);
-
-/** No update makes a proxy refuse a path, or explains a response from an earlier height. */
-function mayFollowFromUpdate(failure: Failure, surveyed: number): boolean {
-  const { kind, detail, hostCode, height = surveyed } = failure;
-  if (height < surveyed) return false;
-  return kind !== "status" || hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
-}
 
 const mayBeWithheld = (target: Target, failure: Failure): boolean =>
   isWithheld(failure) && !(target.kind === "file" && target.isRequired);
@@ -123,7 +117,7 @@ export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<Broken
   if ((own ?? host.report).height < height) return void skip(count, "behind", plan.targets.length);
   // Releases that do not report their port generate no keys or redirects either.
   const isOld = host.report.health?.port === undefined;
-  const targets = plan.targets.filter(({ kind }) => !isOld || kind !== "generated");
+  const targets = plan.targets.filter((target) => !(isOld && isGenerated(target)));
   const failed = await firstFailure(count, { ...plan, targets });
   if (failed !== undefined) return compare(host, { ...failed, height });
   const limit =
@@ -144,7 +138,7 @@ interface Comparison {
 
 function explain(host: PublicHost, { target, failure, direct, isDirect }: Comparison): BrokenPath {
   const what = target
-    ? `${host.url}/${oneLine(target.path, 300)}`
+    ? `${host.url}/${oneLine(requestedPath(target), 300)}`
     : `the newest state from ${host.url}`;
   const ofHost = direct ? direct.failure : isDirect || failure.hostCode ? failure : undefined;
   const comparison = direct
