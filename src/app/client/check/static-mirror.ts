@@ -219,7 +219,7 @@ function lagFindings(
     return [conclusion(code, why, laggingCure, url)];
   }
   if (confirmedS > agesS.staleForLight) {
-    const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so smalti light refuses it`;
+    const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so the verifying proxy refuses it`;
     return [conclusion("mirror-behind", why, laggingCure, url)];
   }
   if (height >= newest) return [];
