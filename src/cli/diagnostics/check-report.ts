@@ -47,6 +47,8 @@ function lagText({ url, height, newest, behindS, confirmedS }: MirrorLag): strin
 
 const skipTexts: Readonly<Record<SkipReason, string>> = {
   changed: "they changed during the check",
+  partial: "only the beginning of a large file is read: 16 MiB, or what arrives in 4 s",
+  retried: "the first attempt failed, and only a later one succeeded",
   behind: "that host is behind",
   withheld: "its operator withholds them",
   pages: "it does not serve the pages that npm or pip requests, which therefore cannot use it",

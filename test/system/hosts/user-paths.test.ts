@@ -278,7 +278,7 @@ describe("check follows the paths of users", () => {
     const passing = await Promise.all(
       responses.flatMap(([code, body], i) =>
         wanted.map(async (target) => {
-          const failure = await download({ url: `${url}/${i}`, height: head.height }, target);
+          const { failure } = await download({ url: `${url}/${i}`, height: head.height }, target);
           return failure || (target.kind === "absent" && code === 404)
             ? []
             : [`${target.path}: ${code} ${body}`];
@@ -315,9 +315,37 @@ describe("check follows the paths of users", () => {
     play(
       t,
       ({ url }, response) =>
-        url === "/.smalti/checkpoint" && ++count > 10 && Boolean(response.writeHead(429).end()),
+        url?.startsWith("/.smalti/") === false &&
+        ++count % 15 === 0 &&
+        Boolean(response.writeHead(429).end()),
     );
-    assert.match((await check()).text, /url-faulty.*HTTP 429 → raise the rate/);
+    assert.match(
+      (await check()).text,
+      /url-faulty.*HTTP 429, but only at times.* → .*raise the rate/,
+    );
+  });
+
+  test("it warns if one of two servers behind the URL lacks the files", async (t) => {
+    let count = 0;
+    play(
+      t,
+      ({ url }, response) =>
+        url?.startsWith("/.smalti/") === false &&
+        ++count % 2 === 1 &&
+        Boolean(response.writeHead(404).end()),
+    );
+    assert.match(
+      (await check()).text,
+      /url-faulty.*HTTP 404, but only at times.* → if several servers/,
+    );
+  });
+
+  test("it does not count a large file of which it has read only the beginning", async (t) => {
+    await put(at("huge/file"), randomBytes(17 * 2 ** 20));
+    await net.must("publish", at("huge"), "huge");
+    t.after(() => net.must("rm", "huge", "--max-delete", "100%"));
+    const { stdout } = await smalti(["check"], { home: at("w0") });
+    assert.match(stdout, /not checked: 1 download from .* only the beginning of a large file/);
   });
 
   test("it reports an import until that succeeds again", async () => {
@@ -480,7 +508,8 @@ describe("check follows the paths of users", () => {
     await net.host("w0").end();
     await put(join(large, ".volume"), "");
     await net.host("w0").start();
-    await smalti(["blobs", "seed", at("files")], { home: at("w0") });
+    for (const tree of ["files", "huge"])
+      await smalti(["blobs", "seed", at(tree)], { home: at("w0") });
     await smalti(["fsck", "--repair"], { home: at("w0") });
     await untilHealthy();
   });

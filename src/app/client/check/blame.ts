@@ -1,6 +1,6 @@
 // Says which part of a user's path is at fault, and what cures it.
 
-import { lostContentCure, unreachableCure } from "../../shared/health/index.ts";
+import { curesOfAddress, lostContentCure, unreachableCure } from "../../shared/health/index.ts";
 import type { Failure } from "./downloads.ts";
 
 type Cures = readonly (readonly [RegExp, string])[];
@@ -9,6 +9,8 @@ const proxyLog = "see the error log of the proxy";
 
 /** The cure for a proxy that refuses some of a burst of requests. */
 export const rateLimitCure: string = `raise the rate and connection limits of the proxy (nginx: limit_req, limit_conn); ${proxyLog}`;
+
+const intermittentCure = `if several servers share that URL, check each of them; ${rateLimitCure}`;
 
 const proxyCuresByStatus: Cures = [
   [
@@ -32,10 +34,15 @@ const proxyCures: Readonly<Record<Failure["kind"], string>> = {
   altered:
     "make the proxy pass that path to the host, and leave bodies and their Content-Encoding alone (nginx: no root, sub_filter, gunzip or charset); if it has a cache, purge that",
   slow: "raise the bandwidth limit of the proxy (nginx: limit_rate), or check the link to it",
+  intermittent: intermittentCure,
   unfollowed: "try that download with curl -L",
   address:
     "set [http] external of that host to the URL that users request, and restart it; correct the redirects of its proxy",
 };
+
+/** The cure for the address to which a download is redirected, if its certificate or its name is at fault. */
+const redirectCure = (detail: string): string | undefined =>
+  curesOfAddress.find(([error]) => error.test(/\(\w+\)$/.exec(detail)?.[0] ?? ""))?.[1];
 
 const sendfileCure =
   "the proxy cannot open the large files that it sends itself: mount data/blobs/large of that host where the proxy expects it, and make it readable; or set [http] sendfile = false, and restart the host";
@@ -56,6 +63,8 @@ export function proxyCure(failure: Failure, circumstances: Circumstances): strin
 }
 
 function cureOfProxy({ kind, detail }: Failure, { isLarge, usesSendfile }: Circumstances): string {
+  if (kind === "intermittent") return intermittentCure;
+  if (kind === "address") return redirectCure(detail) ?? proxyCures.address;
   if (kind === "status" && isLarge && usesSendfile && /^HTTP (40[34]|50[03])/.test(detail))
     return sendfileCure;
   if (kind === "transfer" && !/^(ECONNRESET|SILENT|HPE_|EPIPE)/.test(detail))
@@ -81,6 +90,9 @@ export function staticCure(
   { kind, detail }: Failure,
   { isForNpm }: { readonly isForNpm: boolean },
 ): string {
+  if (kind === "intermittent") return intermittentCure;
+  const ofRedirect = kind === "address" ? redirectCure(detail) : undefined;
+  if (ofRedirect !== undefined) return ofRedirect;
   if (detail.endsWith("must get 404"))
     return "let the web server respond with 404 for missing files (S3: allow everyone to list the bucket); or publish an InRelease";
   if (/^HTTP 40[13]/.test(detail))

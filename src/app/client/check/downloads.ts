@@ -27,8 +27,17 @@ export interface Failure {
   /**
    * `transfer`: there is no complete response. `status`: an error. `stale`: an earlier state. `altered`: other bytes.
    * `address`: it sends the client to an address that does not work. `unfollowed`: to one that must not be tried.
+   * `intermittent`: the same request also succeeds.
    */
-  readonly kind: "transfer" | "status" | "stale" | "altered" | "slow" | "address" | "unfollowed";
+  readonly kind:
+    | "transfer"
+    | "status"
+    | "stale"
+    | "altered"
+    | "slow"
+    | "address"
+    | "unfollowed"
+    | "intermittent";
   /** It begins with the system's error code or the HTTP status, if there is one. */
   readonly detail: string;
   /** The error code, if a host wrote the response. */
@@ -47,7 +56,6 @@ export interface Source {
 const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
 /** Any other response must be complete within this time, milliseconds. */
 const otherBudgetMs = 15_000;
-const burstRequests = 20;
 const npmAccepts = "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8";
 /** A host may be switching to a new height, or repairing a file. */
 const retryMs = 1500;
@@ -56,6 +64,9 @@ const retryMs = 1500;
 export const isWithheld = ({ detail, hostCode }: Failure): boolean =>
   hostCode !== undefined && detail.startsWith("HTTP 451");
 
+/** Whether users cannot download at all. */
+export const isOutage = ({ kind }: Failure): boolean => kind !== "slow" && kind !== "intermittent";
+
 /** No update makes a proxy refuse a path, or explains a response from an earlier height. */
 export function mayFollowFromUpdate(failure: Failure, surveyed: number): boolean {
   const { kind, detail, hostCode, height = surveyed } = failure;
@@ -63,36 +74,41 @@ export function mayFollowFromUpdate(failure: Failure, surveyed: number): boolean
   return kind !== "status" || hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
 }
 
-/** Requests a target. */
-export function download(source: Source, target: Target): Promise<Failure | undefined> {
-  return withRetries(() => attempt(source, target));
+/** The result of a request. */
+interface Download {
+  readonly failure: Failure | undefined;
+  /** The failure of the first attempt, if it was repeated. */
+  readonly earlier?: Failure | undefined;
+  /** Whether only the beginning of a large file was read. */
+  readonly isPartial: boolean;
+}
+
+/** Requests a target, and again if that fails. */
+export function download(source: Source, target: Target): Promise<Download> {
+  return withRetries(() => downloadOnce(source, target));
+}
+
+/** Requests a target once. */
+export function downloadOnce(source: Source, target: Target): Promise<Download> {
+  return attempt(source, target).catch((error: unknown) => ({
+    failure: transferFailure(error),
+    isPartial: false,
+  }));
 }
 
 const mayBeRateLimit = ({ detail, hostCode }: Failure): boolean =>
   hostCode === undefined && /^HTTP (429|503)/.test(detail);
 
 /** Repeats a request that fails. The check itself may have used up a proxy's rate limit, so it backs off from that. */
-async function withRetries(
-  request: () => Promise<Failure | undefined>,
-): Promise<Failure | undefined> {
+async function withRetries(request: () => Promise<Download>): Promise<Download> {
+  let earlier: Failure | undefined;
   for (let retries = 0; ; await sleep(retryMs * 2 ** retries++)) {
-    const failure = await request().catch(transferFailure);
-    if (failure === undefined || failure.kind === "slow" || isWithheld(failure)) return failure;
-    if (retries >= (mayBeRateLimit(failure) ? 3 : 1)) return failure;
+    const result = { ...(await request()), earlier };
+    const { failure } = result;
+    if (failure === undefined || failure.kind === "slow" || isWithheld(failure)) return result;
+    if (retries >= (mayBeRateLimit(failure) ? 3 : 1)) return result;
+    earlier ??= failure;
   }
-}
-
-/** Makes as many requests in a row as the installation of a few packages does. Only a proxy's refusal counts. */
-export async function downloadBurst({ url }: Source): Promise<Failure | undefined> {
-  for (let i = 0; i < burstRequests; i++) {
-    const response = await getAsUser(`${url}/.smalti/checkpoint`, {
-      bytesMax: 0,
-    }).catch(() => undefined);
-    if (response === undefined) break;
-    const failure = statusFailure(response);
-    if ([429, 503].includes(response.status) && failure.hostCode === undefined) return failure;
-  }
-  return undefined;
 }
 
 /** Requests the newest state as a verifying client does. The host has reported `height` before. */
@@ -110,14 +126,20 @@ export async function downloadHead({ url, height }: Source): Promise<Failure | u
       ? { kind: "stale", detail: `it is of height ${served}, not ${height}` }
       : undefined;
   };
-  return withRetries(request);
+  const once = async (): Promise<Download> => ({
+    failure: await request().catch(transferFailure),
+    isPartial: false,
+  });
+  return (await withRetries(once)).failure;
 }
 
 function transferFailure(error: unknown): Failure {
   const code = codeOf(error);
   if (error instanceof Error && code === "REDIRECTED") {
     const kind = codeOf(error.cause) === "WITHIN_NETWORK" ? "unfollowed" : "address";
-    return { kind, detail: oneLine(error.message, 200) };
+    const cause =
+      kind === "address" && error.cause !== undefined ? ` (${codeOf(error.cause)})` : "";
+    return { kind, detail: oneLine(error.message + cause, 200) };
   }
   if (code === "TOO_SLOW") return { kind: "slow", detail: "it arrives too slowly" };
   return { kind: "transfer", detail: oneLine(`${code} (${messageOf(error)})`, 200) };
@@ -129,12 +151,17 @@ function statusFailure({ status, start }: UserResponse): Failure {
   return { kind: "status", detail: `HTTP ${status}${hostCode ? ` ${hostCode}` : ""}`, hostCode };
 }
 
-async function attempt(source: Source, target: Target): Promise<Failure | undefined> {
+async function attempt(source: Source, target: Target): Promise<Download> {
   const response = await getAsUser(`${source.url}/${spell(target)}`, requestFor(target));
   const height = Number(response.headers["smalti-height"] ?? Number.NaN);
   const failure = await judgeResponse(response, source, target);
-  if (failure === undefined || failure.kind === "slow" || Number.isNaN(height)) return failure;
-  return height < source.height ? staleFailure(height, source) : { ...failure, height };
+  const isPartial = target.kind === "file" && response.digest === undefined;
+  if (failure === undefined || failure.kind === "slow" || Number.isNaN(height))
+    return { failure, isPartial };
+  return {
+    failure: height < source.height ? staleFailure(height, source) : { ...failure, height },
+    isPartial,
+  };
 }
 
 /** Returns the path as the client spells it. */

@@ -34,7 +34,7 @@ export async function explainLocally(
   const announce =
     isHalted && hasFewLinks
       ? "list the writers' new addresses as [[peer]] on each host"
-      : `announce the new one: smalti member describe ${name} --http URL --from ${ownUrl}`;
+      : `announce the new one: smalti member describe ${name} --http URL --from ${ownUrl}; then: smalti epoch end --from ${ownUrl}`;
   const moved = isWriter
     ? `make its [http] listen match that URL again, or ${announce}`
     : "correct its [http] external or [http] listen, and restart it";

@@ -13,15 +13,10 @@ import { certifiedRules, probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
 import type { Certified } from "./certified.ts";
-import {
-  type Coverage,
-  countDownloads,
-  type DownloadCount,
-  type SkipReason,
-  skip,
-} from "./coverage.ts";
-import { download, type Failure, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
+import { type Coverage, countDownloads, type SkipReason } from "./coverage.ts";
+import { type Failure, isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
+import { downloadSample } from "./sample.ts";
 import { survey } from "./survey.ts";
 import { isCurrent, isGenerated, type Target } from "./targets.ts";
 
@@ -108,7 +103,12 @@ export async function checkStaticMirror(
     const rules = await certifiedRules(newest.trust, servers).catch(() => []);
     const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
     const count = countDownloads(coverage, url);
-    const failed = await firstFailure(targets, count, head);
+    const failed = await downloadSample(count, {
+      // An exporter keeps deleted files for a while.
+      targets: targets.filter(({ kind }) => kind !== "deleted"),
+      height: head.height,
+      excuse: async ({ target, failure }) => notExported(target, failure),
+    });
     if (
       failed &&
       mayFollowFromUpdate(failed.failure, head.height) &&
@@ -124,22 +124,6 @@ export async function checkStaticMirror(
     ...(await probed(url, tryDownloads)),
   ];
   return { lag, findings };
-}
-
-async function firstFailure(
-  targets: readonly Target[],
-  count: DownloadCount,
-  { height }: VerifiedHead,
-): Promise<{ readonly target: Target; readonly failure: Failure } | undefined> {
-  // An exporter keeps deleted files for a while.
-  for (const target of targets.filter(({ kind }) => kind !== "deleted")) {
-    const failure = await download({ url: count.url, height }, target);
-    const reason = failure && notExported(target, failure);
-    if (reason !== undefined) skip(count, reason);
-    else if (failure === undefined) count.verified++;
-    else return { target, failure };
-  }
-  return undefined;
 }
 
 /** An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`. */
@@ -186,7 +170,7 @@ function downloadFinding(
   if (failure.kind === "unfollowed") return unfollowedFinding(url, failure);
   const why = `users cannot download ${url}/${oneLine(path, 300)}: ${failure.detail}`;
   return conclusion(
-    failure.kind === "slow" ? "url-faulty" : code,
+    isOutage(failure) ? code : "url-faulty",
     why,
     staticCure(failure, { isForNpm: kind === "packument" }),
     url,

@@ -2,7 +2,7 @@ import { limits } from "../../../core/base/index.ts";
 import { call, hostHealthEndpoint } from "../../shared/api/index.ts";
 import type { HealthFinding, LocalHost, SelfReport } from "../../shared/health/index.ts";
 import { conclusion, observation, oneLine } from "../../shared/health/index.ts";
-import { hostCure, proxyCure, rateLimitCure } from "./blame.ts";
+import { hostCure, proxyCure } from "./blame.ts";
 import {
   type Coverage,
   countDownloads,
@@ -12,14 +12,15 @@ import {
 } from "./coverage.ts";
 import {
   download,
-  downloadBurst,
   downloadHead,
   type Failure,
+  isOutage,
   isWithheld,
   mayFollowFromUpdate,
   type Source,
   unfollowedFinding,
 } from "./downloads.ts";
+import { downloadSample, type FailedTarget } from "./sample.ts";
 import { isGenerated, requestedPath, type Target } from "./targets.ts";
 
 /** A host that responds at a URL which users request. */
@@ -54,9 +55,6 @@ function ownUrlOf({ url, report, local }: PublicHost): string | undefined {
   return local?.ownUrl ?? (port ? `http://${new URL(url).hostname}:${port}` : undefined);
 }
 
-/** No download from a host is begun after a minute, and a second for each target; milliseconds. */
-const hostMs = (targets: number): number => 60_000 + 1000 * targets;
-
 /** What to download. */
 interface Plan {
   readonly targets: readonly Target[];
@@ -66,8 +64,8 @@ interface Plan {
   readonly isCurrent: (target: Target) => Promise<boolean>;
 }
 
-const request = (source: Source, target: Target | undefined): Promise<Failure | undefined> =>
-  target ? download(source, target) : downloadHead(source);
+const request = async (source: Source, target: Target | undefined): Promise<Failure | undefined> =>
+  target ? (await download(source, target)).failure : downloadHead(source);
 
 const mayBeWithheld = (target: Target, failure: Failure): boolean =>
   isWithheld(failure) && !(target.kind === "file" && target.isRequired);
@@ -76,26 +74,17 @@ async function firstFailure(
   count: DownloadCount,
   { targets, height, isCurrent }: Plan,
 ): Promise<Pick<Comparison, "target" | "failure"> | undefined> {
-  const excuse = async (target: Target, failure: Failure): Promise<SkipReason | undefined> => {
+  const excuse = async ({ target, failure }: FailedTarget): Promise<SkipReason | undefined> => {
     if (mayFollowFromUpdate(failure, height) && !(await isCurrent(target))) return "changed";
     // An operator may withhold some files.
     const isFew = (count.skipped.withheld ?? 0) + 1 <= Math.max(1, targets.length / 2);
     return isFew && mayBeWithheld(target, failure) ? "withheld" : undefined;
   };
-  const source = { url: count.url, height };
-  const endMs = performance.now() + hostMs(targets.length);
-  for (const target of targets) {
-    const failure = performance.now() > endMs ? outOfTime : await download(source, target);
-    const reason = failure && (await excuse(target, failure));
-    if (reason !== undefined) skip(count, reason);
-    else if (failure === undefined) count.verified++;
-    else return { target, failure };
-  }
-  const failure = await downloadHead(source);
+  const failed = await downloadSample(count, { targets, height, excuse });
+  if (failed !== undefined) return failed;
+  const failure = await downloadHead({ url: count.url, height });
   return failure && { target: undefined, failure };
 }
-
-const outOfTime: Failure = { kind: "slow", detail: "the downloads before it took over a minute" };
 
 /** Repeats a request that has failed on the host's own port. */
 async function compare(
@@ -119,11 +108,7 @@ export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<Broken
   const isOld = host.report.health?.port === undefined;
   const targets = plan.targets.filter((target) => !(isOld && isGenerated(target)));
   const failed = await firstFailure(count, { ...plan, targets });
-  if (failed !== undefined) return compare(host, { ...failed, height });
-  const limit =
-    ownUrlOf(host) === host.url ? undefined : await downloadBurst({ url: host.url, height });
-  const why = `the proxy at ${host.url} refuses requests that follow one another quickly: ${limit?.detail}`;
-  return limit && { host, failure: { ...limit, kind: "slow" }, why, next: rateLimitCure };
+  return failed && compare(host, { ...failed, height });
 }
 
 interface Comparison {
@@ -163,7 +148,7 @@ export function brokenPathFinding(
 ): HealthFinding {
   if (failure.kind === "unfollowed") return unfollowedFinding(host.url, failure);
   return conclusion(
-    isVital && failure.kind !== "slow" ? "downloads-fail" : "url-faulty",
+    isVital && isOutage(failure) ? "downloads-fail" : "url-faulty",
     why,
     next,
     host.name,

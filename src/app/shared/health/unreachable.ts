@@ -29,7 +29,7 @@ export const curesOfAddress: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /\bHTTP 30\d\b/,
-    `${proxy} redirects, which hosts and publishers do not follow: remove the redirect for that URL, which may be a loop; if the address has changed: smalti member describe NAME --http URL`,
+    `${proxy} redirects, which hosts and publishers do not follow: remove the redirect for that URL, which may be a loop; if the address has changed: smalti member describe NAME --http URL; then: smalti epoch end`,
   ],
   [
     /\bHTTP 400\b/,
