@@ -49,6 +49,7 @@ const skipTexts: Readonly<Record<SkipReason, string>> = {
   changed: "they changed during the check",
   partial: "only the beginning of a large file is read: 16 MiB, or what arrives in 4 s",
   retried: "the first attempt failed, and only a later one succeeded",
+  redirected: "it redirects them to another server, which delivers them",
   behind: "that host is behind",
   withheld: "its operator withholds them",
   pages: "it does not serve the pages that npm or pip requests, which therefore cannot use it",
@@ -58,7 +59,7 @@ const skipTexts: Readonly<Record<SkipReason, string>> = {
 
 const downloadsText = (count: number): string => `${count} download${count === 1 ? "" : "s"}`;
 
-function coverageLines({ downloads, indices }: Coverage): readonly string[] {
+function coverageLines({ downloads, indices, unexported }: Coverage): readonly string[] {
   const verified = downloads
     .filter((one) => one.verified > 0)
     .map(({ url, verified: count }) => `${downloadsText(count)} from ${url}`);
@@ -74,6 +75,10 @@ function coverageLines({ downloads, indices }: Coverage): readonly string[] {
     ...(verified.length > 0 ? [`checked: a sample of ${verified.join(", ")}`] : []),
     ...(paths.length > 0 ? [`checked: ${ofIndices} ${paths.join(", ")}`] : []),
     ...skipped,
+    ...unexported.map(
+      ({ url, trees }) =>
+        `not checked: trees that ${url} does not export, so that any copy of them there is out of date: ${oneLine(trees.join(", "), 200)}`,
+    ),
     "not checked: the other rules of package managers (such as an unchanged Origin), their users' keys and settings, and copies that a cache keeps only for them",
   ];
 }

@@ -348,6 +348,26 @@ describe("check follows the paths of users", () => {
     assert.match(stdout, /not checked: 1 download from .* only the beginning of a large file/);
   });
 
+  test("it does not credit a host with a download that another server delivers", async (t) => {
+    const other = net.host("r0").http;
+    play(
+      t,
+      on(
+        /^\/files\/large/,
+        ({ url }, response) => void response.writeHead(307, { location: other + url }).end(),
+      ),
+    );
+    const { stdout } = await smalti(["check"], { home: at("w0") });
+    assert.match(stdout, /not checked: 1 download from .* redirects them to another server/);
+  });
+
+  test("it takes the records of removed versions for no package", async () => {
+    await put(at("in/gone.tgz"), npmOf("gone", "1.0.0"));
+    await net.must("add", "once", at("in/gone.tgz"));
+    await net.must("rm", "once/gone", "--max-delete", "100%");
+    assert.equal((await check()).text, "");
+  });
+
   test("it reports an import until that succeeds again", async () => {
     const importing = (source: string) =>
       smalti(["import", "dir", at(source), "copy", "--key", net.testnet.publisherKey], {
@@ -451,6 +471,8 @@ describe("check follows the paths of users", () => {
     t.after(() => server.close());
     const link = `${server.url}/files/#smalti=${(await net.host("w0").status()).group}`;
     assert.equal((await check(link, "--strict")).code, 0);
+    const whole = await smalti(["check", link.replace("/files/", "/")], { home: at("w0") });
+    assert.match(whole.stdout, /not checked: trees that .* does not export.*\brepo\b/);
     await publish("second");
     const [{ height, newest }] = (await check(link)).mirrors;
     assert.equal(newest - height, 1);

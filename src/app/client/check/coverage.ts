@@ -4,6 +4,8 @@ export interface Coverage {
   readonly downloads: DownloadCount[];
   /** The paths of the indices that have passed every test. Bound: `searchIndices`. */
   readonly indices: string[];
+  /** The trees that static mirrors do not export. Bound: the mirrors. */
+  readonly unexported: { readonly url: string; readonly trees: readonly string[] }[];
 }
 
 /** The sample downloads from one URL. */
@@ -18,13 +20,13 @@ export interface DownloadCount {
 /**
  * `changed`: by an update during the check. `behind`: the host lacks the height. `withheld`: by its operator.
  * `pages`: a static mirror need not serve those of npm and pip. `generated`: it lacks what hosts generate.
- * `partial`: only the beginning was read. `retried`: the first attempt failed.
+ * `partial`: only the beginning was read. `retried`: the first attempt failed. `redirected`: to another server.
  */
 export type SkipReason =
-  "changed" | "behind" | "withheld" | "pages" | "generated" | "partial" | "retried";
+  "changed" | "behind" | "withheld" | "pages" | "generated" | "partial" | "retried" | "redirected";
 
 /** Returns the coverage of a check that has not begun. */
-export const emptyCoverage = (): Coverage => ({ downloads: [], indices: [] });
+export const emptyCoverage = (): Coverage => ({ downloads: [], indices: [], unexported: [] });
 
 /** Begins to count the downloads from a URL. */
 export function countDownloads({ downloads }: Coverage, url: string): DownloadCount {

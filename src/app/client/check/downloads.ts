@@ -79,8 +79,8 @@ interface Download {
   readonly failure: Failure | undefined;
   /** The failure of the first attempt, if it was repeated. */
   readonly earlier?: Failure | undefined;
-  /** Whether only the beginning of a large file was read. */
-  readonly isPartial: boolean;
+  /** Why a right response shows less than that this server delivers the target. */
+  readonly caveat?: "partial" | "redirected" | undefined;
 }
 
 /** Requests a target, and again if that fails. */
@@ -92,7 +92,6 @@ export function download(source: Source, target: Target): Promise<Download> {
 export function downloadOnce(source: Source, target: Target): Promise<Download> {
   return attempt(source, target).catch((error: unknown) => ({
     failure: transferFailure(error),
-    isPartial: false,
   }));
 }
 
@@ -128,7 +127,6 @@ export async function downloadHead({ url, height }: Source): Promise<Failure | u
   };
   const once = async (): Promise<Download> => ({
     failure: await request().catch(transferFailure),
-    isPartial: false,
   });
   return (await withRetries(once)).failure;
 }
@@ -155,13 +153,18 @@ async function attempt(source: Source, target: Target): Promise<Download> {
   const response = await getAsUser(`${source.url}/${spell(target)}`, requestFor(target));
   const height = Number(response.headers["smalti-height"] ?? Number.NaN);
   const failure = await judgeResponse(response, source, target);
-  const isPartial = target.kind === "file" && response.digest === undefined;
-  if (failure === undefined || failure.kind === "slow" || Number.isNaN(height))
-    return { failure, isPartial };
+  if (failure === undefined) return { failure, caveat: caveatOf(response, source, target) };
+  if (failure.kind === "slow" || Number.isNaN(height)) return { failure };
   return {
     failure: height < source.height ? staleFailure(height, source) : { ...failure, height },
-    isPartial,
   };
+}
+
+function caveatOf(response: UserResponse, source: Source, { kind }: Target): Download["caveat"] {
+  const [asked, final] = [new URL(source.url), new URL(response.url)];
+  const isUpgrade = asked.hostname === final.hostname && asked.protocol !== final.protocol;
+  if (asked.origin !== final.origin && !isUpgrade) return "redirected";
+  return kind === "file" && response.digest === undefined ? "partial" : undefined;
 }
 
 /** Returns the path as the client spells it. */

@@ -54,17 +54,13 @@ async function tryTarget(
   target: Target,
   { height, excuse }: Sample,
 ): Promise<FailedTarget | "verified" | "skipped"> {
-  const { failure, earlier, isPartial } = await download({ url: count.url, height }, target);
-  const reason = failure ? await excuse({ target, failure }) : doubt(earlier, isPartial);
+  const { failure, earlier, caveat } = await download({ url: count.url, height }, target);
+  const doubt = earlier ? "retried" : caveat;
+  const reason = failure ? await excuse({ target, failure }) : doubt;
   if (reason === undefined) return failure ? { target, failure } : "verified";
   skip(count, reason);
   const isFrequent = (count.skipped.retried ?? 0) > retriedMax;
   return earlier && isFrequent ? intermittent({ target, failure: earlier }) : "skipped";
-}
-
-function doubt(earlier: Failure | undefined, isPartial: boolean): SkipReason | undefined {
-  if (earlier !== undefined) return "retried";
-  return isPartial ? "partial" : undefined;
 }
 
 const isSmallFile = (target: Target): boolean =>

@@ -1,4 +1,4 @@
-import { isTreeName } from "../../../core/mirror/index.ts";
+import { isPlainTreeName, isTreeName, noticesTree } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import {
   conclusion,
@@ -102,6 +102,7 @@ export async function checkStaticMirror(
     // Without a writer, the published keys must do, as they do for the mirror's users.
     const rules = await certifiedRules(newest.trust, servers).catch(() => []);
     const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
+    if (tree === undefined) await noteUnexported(mirror, newest, coverage);
     const count = countDownloads(coverage, url);
     const failed = await downloadSample(count, {
       // An exporter keeps deleted files for a while.
@@ -124,6 +125,18 @@ export async function checkStaticMirror(
     ...(await probed(url, tryDownloads)),
   ];
   return { lag, findings };
+}
+
+/** The mirror says which trees it has, so the others must be named. */
+async function noteUnexported(
+  { url, trees: exported }: StaticMirror,
+  { client, head }: Certified,
+  { unexported }: Coverage,
+): Promise<void> {
+  const trees = (await client.list(head.trees))
+    .map(({ name }) => name)
+    .filter((name) => isPlainTreeName(name) && name !== noticesTree && !exported.includes(name));
+  if (trees.length > 0) unexported.push({ url, trees });
 }
 
 /** An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`. */

@@ -9,13 +9,13 @@ import {
   type KeyRule,
   noticesTree,
 } from "../../../core/mirror/index.ts";
-import { markerDirectory } from "../../shared/repository-layout/index.ts";
+import { markerDirectory, removedPath } from "../../shared/repository-layout/index.ts";
 import { sampleFiles } from "../audit/index.ts";
 import { streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
 import { indexTargets, type PageRequest, pageOf, pageTargets } from "./client-requests.ts";
-import { type IndexSearch, searchIndices } from "./index-search.ts";
+import { type IndexSearch, searchIndices, treeOf } from "./index-search.ts";
 import { type File, requestedPath, storedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What to request, and where the indices of repositories are. */
@@ -53,15 +53,21 @@ class OneOfEach<T> {
   }
 }
 
+/** Whether a path is one of a repository's own records, which no client requests. */
+const isInternal = (path: string): boolean =>
+  path.includes(`/${markerDirectory}/`) || path.includes(`/${removedPath("")}`);
+
 /** Files take different paths through a host and its proxy by their size and their name. */
 function kindsOf(path: string, { size }: File): readonly string[] {
   const format = /\.(deb|rpm|tgz|whl|metadata)$/.exec(path)?.slice(1) ?? [];
+  // A reader may have only some trees.
+  const tree = `tree ${treeOf(path)}`;
   if (size > wholeBytesMax) return ["huge"];
-  if (size > limits.packedBlobBytesMax)
-    return [size > wholeBytesMax / 8 ? "larger" : "large", ...format];
+  if (size > wholeBytesMax / 8) return ["larger", ...format];
+  if (size > limits.packedBlobBytesMax) return [tree, ...format];
   return [
     ...format,
-    `tree ${path.slice(0, path.indexOf("/"))}`,
+    tree,
     ...(/[^\w./-]/.exec(path) ?? []).map((first) =>
       `escaped ${first}`.replace(/[^ -~]/, "non-ASCII"),
     ),
@@ -83,9 +89,9 @@ export async function survey(
     return isPlainTreeName(tree) && tree !== noticesTree && (trees?.includes(tree) ?? true);
   };
   const onFile = (path: string, file: File): void => {
+    if (isInternal(path)) return;
     const page = pageOf(path);
     if (page) pages.offer(`${page.kind} ${path.includes("@")}`, page);
-    if (path.includes(markerDirectory)) return;
     const chosen = file.size > limits.packedBlobBytesMax ? large : small;
     for (const kind of kindsOf(path, file)) chosen.offer(kind, { kind: "file", path, file });
   };
@@ -134,8 +140,7 @@ async function throughLink(state: Certified, link: string): Promise<readonly Tar
   let path = link;
   for (let depth = 0; depth < countsMax.linkDepth; depth++) {
     const file = await entryAt(state, path);
-    if (file?.kind === "file")
-      return path.includes(markerDirectory) ? [] : [{ kind: "file", path, file }];
+    if (file?.kind === "file") return isInternal(path) ? [] : [{ kind: "file", path, file }];
     const entries = await listAt(state, path);
     if (entries.length === 0) break;
     path += `/${entries[randomInt(entries.length)]?.name}`;
