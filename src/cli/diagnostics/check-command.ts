@@ -1,13 +1,7 @@
 import type { Command } from "commander";
-import {
-  checkNetwork,
-  checkStaticMirror,
-  emptyCoverage,
-  type NetworkReport,
-  staticHead,
-} from "../../app/client/check/index.ts";
+import { checkMirror, checkNetwork, type NetworkReport } from "../../app/client/check/index.ts";
 import { type LinkedMirror, parseLink } from "../../app/client/links/index.ts";
-import { type EpochTrust, internalsOf, type MirrorClient } from "../../app/client/verify/index.ts";
+import type { EpochTrust, MirrorClient } from "../../app/client/verify/index.ts";
 import {
   findLocalHosts,
   homeFindings,
@@ -55,30 +49,8 @@ interface CheckFlags extends CommonOptions {
   readonly strict?: boolean;
 }
 
-/** Checks a static mirror alone: its users need not reach the writers. */
-async function checkMirror(
-  { mirror: url, names: [tree] }: LinkedMirror,
-  { trust, client }: { readonly trust: EpochTrust; readonly client: MirrorClient },
-): Promise<NetworkReport | undefined> {
-  const mirror = await staticHead(trust, url);
-  if (mirror === undefined) return undefined;
-  const coverage = emptyCoverage();
-  const { lag, findings } = await checkStaticMirror(
-    mirror,
-    { trust, client, head: await internalsOf(client).heads.latest() },
-    { isVital: true, coverage, tree: tree?.startsWith("@") ? undefined : tree || undefined },
-  );
-  return {
-    height: lag.height,
-    silent: [],
-    mirrors: [lag],
-    coverage,
-    findings: bySeverity(findings),
-  };
-}
-
 async function checkAll(
-  options: CheckFlags,
+  options: CheckFlags & { readonly linked?: LinkedMirror },
   { trust, client }: { readonly trust: EpochTrust; readonly client: MirrorClient },
 ): Promise<NetworkReport> {
   const home = homeDirectory(options);
@@ -101,6 +73,7 @@ async function checkAll(
     client,
     others: [...shown, ...published],
     subject,
+    names: options.linked?.names ?? [],
     locals,
     keyFindings: async (policy) => (isHomeOfNetwork ? keyFindings(home, { policy, isSole }) : []),
     sample: options.sample,
@@ -115,7 +88,11 @@ async function checkAll(
   return { ...report, findings: await withPrivateFindings(findings, options, trust) };
 }
 
-async function check(link: string | undefined, flags: CheckFlags, command: Command): Promise<void> {
+async function check(
+  link: string | undefined,
+  flags: Omit<CheckFlags, "linked">,
+  command: Command,
+): Promise<void> {
   const linked = link === undefined ? undefined : await trustLink(parseLink(link), flags);
   const options = { ...flags, ...(linked && { linked }) };
   const session = await openClient(options, (known) => advanceTrust(known, options));

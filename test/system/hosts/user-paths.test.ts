@@ -6,6 +6,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { download } from "../../../src/app/client/check/downloads.ts";
 import { survey } from "../../../src/app/client/check/survey.ts";
 import { certifiedRules } from "../../../src/app/client/health/index.ts";
@@ -368,6 +369,15 @@ describe("check follows the paths of users", () => {
     assert.equal((await check()).text, "");
   });
 
+  test("it ignores no part of a link", async () => {
+    const { group } = await net.host("w0").status();
+    const textFor = async (path: string): Promise<string> =>
+      (await check(`${proxy.url}/${path}#smalti=${group}`)).text;
+    assert.equal(await textFor("files/"), "");
+    assert.match(await textFor("files/none"), /downloads-fail: files\/none is not published/);
+    assert.match(await textFor("@-7d/files/"), /not-probed: .* names an earlier state/);
+  });
+
   test("it reports an import until that succeeds again", async () => {
     const importing = (source: string) =>
       smalti(["import", "dir", at(source), "copy", "--key", net.testnet.publisherKey], {
@@ -476,6 +486,9 @@ describe("check follows the paths of users", () => {
     await publish("second");
     const [{ height, newest }] = (await check(link)).mirrors;
     assert.equal(newest - height, 1);
+    play(t, ({ url }) => url?.includes("/head") === true && sleep(900, false));
+    assert.equal((await check(link)).mirrors[0].newest, newest, "it waits for a slow writer");
+    trick = undefined;
     await put(at("www/files/a b+c"), "second");
     assert.match((await check(link)).text, /not-probed.* is not the file that it proves/);
     await net.must("export", at("www"), "--tree", "files");

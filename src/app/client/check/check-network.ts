@@ -27,8 +27,10 @@ import { copyFindings } from "./copies.ts";
 import { type Coverage, emptyCoverage } from "./coverage.ts";
 import { grantFindings } from "./grant-findings.ts";
 import { indexFindings } from "./indices.ts";
+import { linkFindings } from "./link-findings.ts";
 import { explainLocally, type NamedObservation } from "./local-causes.ts";
 import { lostHeights } from "./lost-heights.ts";
+import { awaitAllHeads, type ProvenState } from "./proven-heads.ts";
 import {
   checkStaticMirror,
   explainUnknownUrl,
@@ -50,6 +52,8 @@ interface CheckOptions {
   readonly others: readonly string[];
   /** The URL that the user asked about. */
   readonly subject?: string | undefined;
+  /** The path of the link that the user asked about. */
+  readonly names: readonly string[];
   /** The hosts on this machine. */
   readonly locals: readonly LocalHost[];
   /** Judges the keys on this machine. */
@@ -71,10 +75,12 @@ export interface NetworkReport {
 /** Probes the hosts, the state that they replicate, and the paths that users take. Throws for a fork or a rollback. */
 export async function checkNetwork(options: CheckOptions): Promise<NetworkReport> {
   const { trust, client, others } = options;
-  const head = await client.newestHead().catch((error: unknown) => {
+  const quick = await client.newestHead().catch((error: unknown) => {
     if (!(error instanceof NoHonestServerError)) throw error;
     return undefined;
   });
+  const proven = quick && (await awaitAllHeads({ client, head: quick }));
+  const head = proven?.head;
   const listed = await fetchListedMirrors(trust);
   const hosts = await observeHosts(trust, {
     others: [...others, ...listed.urls],
@@ -86,7 +92,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
   const { network } = trust;
   const { servers, height } = hosts;
   const named = nameHosts(network, hosts, options.locals);
-  const state = head && { trust, client, head };
+  const state = proven && { ...proven, trust };
   const coverage = emptyCoverage();
   const silence = await explainSilent(named, state, {
     coverage,
@@ -102,6 +108,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
         ),
     probed("the heights of readers", () => lostHeights(trust, hosts)),
     uploadFindings(network, servers),
+    state ? probed("the link", () => linkFindings(state, options.names)) : [],
     state && servers.length > 0 ? contentFindings(state, { hosts, named, coverage }, options) : [],
   ]);
   const silent = named.flatMap(({ name, isWriter, report }) => (isWriter && !report ? name : []));
@@ -152,7 +159,7 @@ function nameHosts(
 /** Finds out more about the URLs at which no host responds: they are static mirrors, or hosts on this machine. */
 async function explainSilent(
   named: readonly NamedObservation[],
-  state: (Certified & { readonly trust: EpochTrust }) | undefined,
+  state: (ProvenState & { readonly trust: EpochTrust }) | undefined,
   {
     subject,
     isHalted,

@@ -4,6 +4,7 @@
  * `blame.ts` names the cause.
  */
 
+export { checkMirror } from "./check-mirror.ts";
 export { checkNetwork, type NetworkReport } from "./check-network.ts";
-export { type Coverage, emptyCoverage, type SkipReason } from "./coverage.ts";
-export { checkStaticMirror, type MirrorLag, staticHead } from "./static-mirror.ts";
+export type { Coverage, SkipReason } from "./coverage.ts";
+export type { MirrorLag } from "./static-mirror.ts";

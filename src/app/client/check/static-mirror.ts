@@ -16,6 +16,7 @@ import type { Certified } from "./certified.ts";
 import { type Coverage, countDownloads, type SkipReason } from "./coverage.ts";
 import { type Failure, isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
 import { indexFindings } from "./indices.ts";
+import type { ProvenState } from "./proven-heads.ts";
 import { downloadSample } from "./sample.ts";
 import { survey } from "./survey.ts";
 import { isCurrent, isGenerated, type Target } from "./targets.ts";
@@ -84,7 +85,7 @@ interface MirrorCheck {
 /** Measures a mirror's lag, and downloads from it. `newest` may be the mirror's own state. */
 export async function checkStaticMirror(
   mirror: StaticMirror,
-  newest: Certified & { readonly trust: EpochTrust },
+  newest: ProvenState & { readonly trust: EpochTrust },
   { isVital, tree, coverage }: MirrorCheck,
 ): Promise<{ readonly lag: MirrorLag; readonly findings: readonly HealthFinding[] }> {
   const { url, head } = mirror;
@@ -121,7 +122,7 @@ export async function checkStaticMirror(
   };
   const findings = [
     ...lagFindings(lag, code),
-    ...((await isCompared(url, newest)) ? [] : [unknownLag(url)]),
+    ...(newest.responders.some((server) => server !== url) ? [] : [unknownLag(url)]),
     ...(await probed(url, tryDownloads)),
   ];
   return { lag, findings };
@@ -155,16 +156,6 @@ const unsettledFinding = (url: string, { path }: Target): HealthFinding =>
     `check it again; if that recurs, ${laggingCure}`,
     url,
   );
-
-/** Whether any server besides the mirror proves a state. */
-function isCompared(url: string, { client }: Certified): Promise<boolean> {
-  const { sources } = poolOf(client);
-  const proves = async (server: string): Promise<true> =>
-    (await sources.head(server, undefined, { timeoutMs: 3000 })).ok || Promise.reject();
-  return Promise.any(client.servers.filter((server) => server !== url).map(proves)).catch(
-    () => false,
-  );
-}
 
 const unknownLag = (url: string): HealthFinding =>
   conclusion(
