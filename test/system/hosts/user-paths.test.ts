@@ -12,6 +12,7 @@ import { survey } from "../../../src/app/client/check/survey.ts";
 import { certifiedRules } from "../../../src/app/client/health/index.ts";
 import { EpochTrust, MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { createTestnet } from "../../../src/app/host/setup/index.ts";
+import { headEndpoint } from "../../../src/app/shared/api/index.ts";
 import type { HealthFinding } from "../../../src/app/shared/health/index.ts";
 import { dearmour } from "../../../src/app/shared/signatures/index.ts";
 import { loadGenesis } from "../../../src/app/shared/trust-files/index.ts";
@@ -369,6 +370,16 @@ describe("check follows the paths of users", () => {
     assert.equal((await check()).text, "");
   });
 
+  test("a cache of the newest state does not choose what the downloads are compared with", async (t) => {
+    const head = headEndpoint.url({});
+    const cached = await (await fetch(proxy.url + head)).text();
+    await publish("newer than the cache");
+    play(t, ({ url }, response) => url === head && Boolean(response.end(cached)));
+    const elsewhere = ["--genesis", at("genesis.json"), "--state", at("cached")];
+    const { stdout } = await smalti(["check", ...elsewhere], { home: at("nowhere") });
+    assert.match(stdout, /cannot download the newest state.*it is of height/);
+  });
+
   test("it ignores no part of a link", async () => {
     const { group } = await net.host("w0").status();
     const textFor = async (path: string): Promise<string> =>
@@ -473,6 +484,8 @@ describe("check follows the paths of users", () => {
     const { text } = await check();
     t.after(() => net.must("rm", "held", "--max-delete", "100%"));
     assert.match(text, /index-refused.*Packages, which is taken down/);
+    const link = `${proxy.url}/held/Packages#smalti=${(await net.host("w0").status()).group}`;
+    assert.match((await check(link)).text, /cannot download held\/Packages: HTTP 451/);
   });
 
   test("it takes the link of a static mirror, and reports its lag and its faults", async (t) => {

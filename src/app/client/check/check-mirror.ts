@@ -3,13 +3,13 @@ import { probed } from "../health/index.ts";
 import { type EpochTrust, internalsOf, type MirrorClient } from "../verify/index.ts";
 import type { NetworkReport } from "./check-network.ts";
 import { emptyCoverage } from "./coverage.ts";
-import { linkFindings } from "./link-findings.ts";
+import { type CheckedLink, linkFindings } from "./link-findings.ts";
 import { awaitAllHeads } from "./proven-heads.ts";
 import { checkStaticMirror, staticHead } from "./static-mirror.ts";
 
 /** Checks the static mirror of a link alone: its users need not reach the writers. `undefined` for any other server. */
 export async function checkMirror(
-  { mirror: url, names }: { readonly mirror: string; readonly names: readonly string[] },
+  { mirror: url, names }: CheckedLink,
   { trust, client }: { readonly trust: EpochTrust; readonly client: MirrorClient },
 ): Promise<NetworkReport | undefined> {
   const mirror = await staticHead(trust, url);
@@ -23,6 +23,9 @@ export async function checkMirror(
     { ...newest, trust },
     { isVital: true, coverage, tree },
   );
-  const all = [...findings, ...(await probed("the link", () => linkFindings(newest, names)))];
+  const all = [
+    ...findings,
+    ...(await probed("the link", () => linkFindings(newest, { mirror: url, names }))),
+  ];
   return { height: lag.height, silent: [], mirrors: [lag], coverage, findings: bySeverity(all) };
 }

@@ -3,7 +3,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Policy } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { HealthFinding, LocalHost } from "../../shared/health/index.ts";
-import { bySeverity, conclusion } from "../../shared/health/index.ts";
+import { bySeverity, conclusion, healthVerdict } from "../../shared/health/index.ts";
 import {
   certifiedRules,
   checkpointFindings,
@@ -30,7 +30,7 @@ import { indexFindings } from "./indices.ts";
 import { linkFindings } from "./link-findings.ts";
 import { explainLocally, type NamedObservation } from "./local-causes.ts";
 import { lostHeights } from "./lost-heights.ts";
-import { awaitAllHeads, type ProvenState } from "./proven-heads.ts";
+import { awaitAllHeads, catchUp, type ProvenState } from "./proven-heads.ts";
 import {
   checkStaticMirror,
   explainUnknownUrl,
@@ -74,29 +74,29 @@ export interface NetworkReport {
 
 /** Probes the hosts, the state that they replicate, and the paths that users take. Throws for a fork or a rollback. */
 export async function checkNetwork(options: CheckOptions): Promise<NetworkReport> {
-  const { trust, client, others } = options;
+  const { trust, client, others, subject, names } = options;
   const quick = await client.newestHead().catch((error: unknown) => {
     if (!(error instanceof NoHonestServerError)) throw error;
     return undefined;
   });
   const proven = quick && (await awaitAllHeads({ client, head: quick }));
-  const head = proven?.head;
   const listed = await fetchListedMirrors(trust);
   const hosts = await observeHosts(trust, {
     others: [...others, ...listed.urls],
     mode: "probe",
     isPatient: true,
     settleMs,
-    height: head?.height,
+    height: proven?.head.height,
   });
   const { network } = trust;
   const { servers, height } = hosts;
   const named = nameHosts(network, hosts, options.locals);
-  const state = proven && { ...proven, trust };
+  const state = proven && (await catchUp({ ...proven, trust }, hosts));
+  const head = state?.head;
   const coverage = emptyCoverage();
   const silence = await explainSilent(named, state, {
     coverage,
-    subject: options.subject,
+    subject,
     isHalted: hosts.findings.some(({ code }) => code === "publishing-halted"),
   });
   const deeper = await Promise.all([
@@ -108,10 +108,16 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
         ),
     probed("the heights of readers", () => lostHeights(trust, hosts)),
     uploadFindings(network, servers),
-    state ? probed("the link", () => linkFindings(state, options.names)) : [],
+    state && subject
+      ? probed("the link", () => linkFindings(state, { mirror: subject, names }))
+      : [],
     state && servers.length > 0 ? contentFindings(state, { hosts, named, coverage }, options) : [],
   ]);
   const silent = named.flatMap(({ name, isWriter, report }) => (isWriter && !report ? name : []));
+  // If the writers are stuck, their own findings say so.
+  const isUnproven = head
+    ? head.height < height && healthVerdict(hosts.findings) === "healthy"
+    : height > 0;
   const unproven = conclusion(
     "state-unproven",
     `no server proves height ${height}`,
@@ -123,7 +129,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
     coverage,
     mirrors: silence.mirrors,
     findings: bySeverity([
-      ...(head === undefined && height > 0 ? [unproven] : []),
+      ...(isUnproven ? [unproven] : []),
       ...silence.replace(hosts.findings),
       ...(head ? timeFindings(head, hosts) : []),
       ...lieFindings(client),
@@ -224,8 +230,10 @@ async function contentFindings(
       targets: (await surveyed).targets,
       height: head.height,
       coverage,
-      isCurrent: async (target: Target) =>
-        isCurrent({ client, head: await client.newestHead() }, target),
+      isCurrent: async (target: Target) => {
+        const newest = await client.newestHead();
+        return newest.height <= head.height || isCurrent({ client, head: newest }, target);
+      },
     };
     const running = named.flatMap(({ report, ...host }) => (report ? { ...host, report } : []));
     const results = await Promise.all(running.map((host) => tryUserPaths(host, plan)));
