@@ -49,6 +49,12 @@ interface CheckFlags extends CommonOptions {
   readonly strict?: boolean;
 }
 
+const unknownWriters = (): CodedError =>
+  new CodedError(
+    "USAGE",
+    "this link does not tell the addresses of the network's writers; add --genesis FILE",
+  );
+
 async function checkAll(
   options: CheckFlags & { readonly linked?: LinkedMirror },
   { trust, client }: { readonly trust: EpochTrust; readonly client: MirrorClient },
@@ -63,11 +69,12 @@ async function checkAll(
   const shown = subject === undefined ? await hostsToShow(options, trust) : [subject];
   const { writers } = trust.network;
   const isSole = writers.length === 1;
-  if (!isSole && writers.every(({ http }) => http === subject))
-    throw new CodedError(
-      "USAGE",
-      "the identity of this network does not cover the addresses of its writers; add --genesis FILE",
-    );
+  // In the genesis of such a link, its own server stands for every writer.
+  const isGuessed =
+    subject !== undefined &&
+    options.genesis === undefined &&
+    writers.every(({ http }) => http === subject);
+  if (isGuessed && !isSole) throw unknownWriters();
   const report = await checkNetwork({
     trust,
     client,
@@ -78,6 +85,8 @@ async function checkAll(
     keyFindings: async (policy) => (isHomeOfNetwork ? keyFindings(home, { policy, isSole }) : []),
     sample: options.sample,
   });
+  const isOtherHost = report.findings.some(({ code }) => code === "host-mismatch");
+  if (isGuessed && isOtherHost) throw unknownWriters();
   if (subject !== undefined) return report;
   const own = await Promise.all([
     homeFindings(home),
@@ -93,6 +102,8 @@ async function check(
   flags: Omit<CheckFlags, "linked">,
   command: Command,
 ): Promise<void> {
+  // Users' programs verify certificates, whatever the operator's shell says.
+  delete process.env["NODE_TLS_REJECT_UNAUTHORIZED"];
   const linked = link === undefined ? undefined : await trustLink(parseLink(link), flags);
   const options = { ...flags, ...(linked && { linked }) };
   const session = await openClient(options, (known) => advanceTrust(known, options));

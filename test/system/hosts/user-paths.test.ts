@@ -202,6 +202,13 @@ describe("check follows the paths of users", () => {
       /it has other tags/,
     ],
     [
+      "a redirect removes the final slash of a page for pip",
+      /\/simple\/demo\/$/,
+      (_, response) =>
+        void response.writeHead(301, { location: "/repo/simple/demo/index.html" }).end(),
+      /removes its final slash/,
+    ],
+    [
       "a tarball is labelled as encoded",
       /\.tgz$/,
       (_, response) =>

@@ -132,7 +132,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
       ...(isUnproven ? [unproven] : []),
       ...silence.replace(hosts.findings),
       ...(head ? timeFindings(head, hosts) : []),
-      ...lieFindings(client),
+      ...lieFindings([...client.lies, ...(state?.client.lies ?? [])]),
       ...otherUrlFindings(named),
       ...listed.silent
         .filter((name) => !silent.includes(name))
@@ -293,8 +293,8 @@ function timeFindings(
   ];
 }
 
-function lieFindings(client: MirrorClient): readonly HealthFinding[] {
-  return [...new Set(client.lies.map(({ server }) => server))].map((server) =>
+function lieFindings(lies: MirrorClient["lies"]): readonly HealthFinding[] {
+  return [...new Set(lies.map(({ server }) => server))].map((server) =>
     conclusion(
       "response-invalid",
       `${server} is convicted, or sent a response that does not verify`,

@@ -201,7 +201,7 @@ async function judgeResponse(
     case "absent":
       return judgeAbsence(response);
     case "project":
-      return judgePage(response, target);
+      return (await judgePage(response, target)) ?? judgeBase(response);
     case "packument":
       return (await judgePage(response, target)) ?? judgeTarballUrl(response, source, target);
     default:
@@ -227,6 +227,12 @@ async function judgePage(
   const difference = await compare(response.start);
   return difference === undefined ? undefined : { kind: "stale", detail: oneLine(difference, 250) };
 }
+
+/** pip resolves the relative links of a page against its final URL. */
+const judgeBase = ({ url }: UserResponse): Failure | undefined =>
+  url.endsWith("/")
+    ? undefined
+    : { kind: "address", detail: "a redirect removes its final slash, which breaks its links" };
 
 /** apt goes on to the next name only after a 404. */
 function judgeAbsence(response: UserResponse): Failure | undefined {

@@ -34,5 +34,5 @@ export async function catchUp<State extends ProvenState & { readonly trust: Epoc
   const all = [...new Set([...servers, ...state.client.servers])];
   const client = new MirrorClient({ trust: state.trust, servers: all, marks: "none" });
   const head = await client.head(height).catch(() => undefined);
-  return head ? { ...state, client, head, responders: all } : state;
+  return head ? { ...state, client, head } : state;
 }
