@@ -30,6 +30,8 @@ const faults = [
   "dated ahead",
   "local time",
   "other signer",
+  "binary signature",
+  "trailing line",
   "no index",
   "no list",
   "other list",
@@ -55,7 +57,7 @@ function draw(random: Prng, fault: (typeof faults)[number]) {
     hash: fault === "old packed" ? "sha256" : pick(["sha256", "sha512"]),
     keyName: pick(["key.asc", "Release.key"]),
     list: fault.endsWith("packed") ? "Packages.gz" : pick(["Packages", "Packages.gz"]),
-    isInline: pick([true, false]),
+    isInline: fault === "trailing line" || (fault !== "binary signature" && pick([true, false])),
     linksPool: fault === "dangling pool" || pick([true, false]),
     linksSuite: fault === "dangling suite" || (layout.lists !== "" && pick([true, false])),
   };
@@ -114,8 +116,9 @@ describe("check agrees with apt", () => {
     await put(release, `${head}${hash.toUpperCase()}:\n${lines.join("")}`);
     const form = isInline
       ? ["--clearsign", "-o", join(index, "InRelease")]
-      : ["-ba", "-o", `${release}.gpg`];
+      : [fault === "binary signature" ? "-b" : "-ba", "-o", `${release}.gpg`];
     await gpg.run("-u", fault === "other signer" ? "other@" : "owner@", ...form, release);
+    if (fault === "trailing line") await appendFile(join(index, "InRelease"), "\n");
   }
 
   async function build(root: string, drawn: Case): Promise<void> {

@@ -40,7 +40,7 @@ export function printReport(
 function lagText({ url, height, newest, behindS, confirmedS }: MirrorLag): string {
   const lag =
     height < newest
-      ? `${newest - height} behind, for ${formatAge(behindS)}`
+      ? `${newest - height} behind, ${behindS === 0 ? "but only in trees that it does not export" : `for ${formatAge(behindS)}`}`
       : "the newest that a server proves";
   return `static mirror ${url}: height ${height}, ${lag}; confirmed ${formatAge(confirmedS)} ago`;
 }

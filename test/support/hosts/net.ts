@@ -40,6 +40,7 @@ export function smalti(
     readonly killAfterMs?: number;
     /** The command line of another release. */
     readonly program?: string;
+    readonly env?: NodeJS.ProcessEnv;
   } = {},
 ): Promise<Ran> {
   const env = {
@@ -47,6 +48,7 @@ export function smalti(
     NO_COLOR: "1",
     SMALTI_STATE: join(clientState, String(clients++)),
     ...(options.home === undefined ? {} : { SMALTI_HOME: options.home }),
+    ...options.env,
   };
   return new Promise((resolve) => {
     execFile(

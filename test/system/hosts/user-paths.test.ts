@@ -1,8 +1,11 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtemp, readdir, rm } from "node:fs/promises";
+import { once } from "node:events";
+import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { createServer } from "node:https";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
@@ -24,6 +27,7 @@ import { Net, smalti, until } from "../../support/hosts/net.ts";
 import { serveStatic } from "../../support/http/download-site.ts";
 import { HostileServer, on } from "../../support/http/hostile-server.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
+import { needTools, runTool } from "../../support/tools.ts";
 
 describe("check follows the paths of users", () => {
   let net: Net;
@@ -387,6 +391,33 @@ describe("check follows the paths of users", () => {
     assert.match(stdout, /cannot download the newest state.*it is of height/);
   });
 
+  test("it refuses a certificate that users would, although the environment allows any", async (t) => {
+    needTools("openssl");
+    const [key, cert] = [at("tls-key.pem"), at("tls-cert.pem")];
+    const request = "req -x509 -newkey ed25519 -nodes -subj /CN=localhost".split(" ");
+    await runTool("openssl", [...request, "-keyout", key, "-out", cert]);
+    const server = createServer(
+      { key: await readFile(key), cert: await readFile(cert) },
+      (asked, response) => passOn(asked, response, proxy.url),
+    );
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => server.close().closeAllConnections());
+    const url = `https://localhost:${(server.address() as AddressInfo).port}`;
+    const env = { NODE_TLS_REJECT_UNAUTHORIZED: "0" };
+    const { stdout } = await smalti(["check", "--from", proxy.url, url], { home: at("w0"), env });
+    assert.match(stdout, /SELF_SIGNED_CERT/);
+    play(
+      t,
+      on(
+        /InRelease$/,
+        ({ url: path }, response) =>
+          void response.writeHead(301, { location: `http://localhost:1${path}` }).end(),
+      ),
+    );
+    const trusting = { home: at("w0"), env: { NODE_EXTRA_CA_CERTS: cert } };
+    assert.match((await smalti(["check", "--from", url], trusting)).stdout, /redirects from HTTPS/);
+  });
+
   test("it ignores no part of a link", async () => {
     const { group } = await net.host("w0").status();
     const textFor = async (path: string): Promise<string> =>
@@ -503,9 +534,11 @@ describe("check follows the paths of users", () => {
     assert.equal((await check(link, "--strict")).code, 0);
     const whole = await smalti(["check", link.replace("/files/", "/")], { home: at("w0") });
     assert.match(whole.stdout, /not checked: trees that .* does not export.*\brepo\b/);
+    await net.must("publish", at("in"), "unrelated");
+    assert.equal((await check(link)).mirrors[0].behindS, 0, "it lacks no update of its own tree");
     await publish("second");
     const [{ height, newest }] = (await check(link)).mirrors;
-    assert.equal(newest - height, 1);
+    assert.equal(newest - height, 2);
     play(t, ({ url }) => url?.includes("/head") === true && sleep(900, false));
     assert.equal((await check(link)).mirrors[0].newest, newest, "it waits for a slow writer");
     trick = undefined;

@@ -65,6 +65,11 @@ export async function getAsUser(first: string, request: UserRequest): Promise<Us
     if (next === null || !/^https?:$/.test(next.protocol))
       return { url, status, headers, ...(await readBody(response, request)) };
     discardBody(response.body);
+    if (url.startsWith("https:") && next.protocol === "http:")
+      throw new CodedError(
+        "REDIRECTED",
+        `it redirects from HTTPS to ${next.origin}, which apt refuses`,
+      );
     url = next.href;
   }
   throw new CodedError("REDIRECTED", "it redirects in a loop");

@@ -61,6 +61,13 @@ async function whyGpgvRefuses(
 export async function signatureFault(index: Index): Promise<Fault | undefined> {
   const { signed, rule, isManaged, keys } = index;
   if (signed === undefined) return unsignedFault(index);
+  const form = index.release && formFault(signed);
+  if (form)
+    return {
+      level: "refused",
+      why: form,
+      next: `sign with gpg --clearsign, or gpg --armor --detach-sign, and leave its output unchanged; ${signAgain(index)}`,
+    };
   const signer = rule && isSignedByWriters(signed, rule) ? rule : undefined;
   if (keys.length === 0) return signer ? undefined : keylessFault(index);
   const faults: (Omit<Fault, "level"> | undefined)[] = [];
@@ -70,6 +77,17 @@ export async function signatureFault(index: Index): Promise<Fault | undefined> {
         (await (signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index))),
     );
   return faultOfKeys(faults, isManaged);
+}
+
+/** apt parses a signature file before it runs gpgv, and is stricter than that. */
+function formFault({ signature, text }: SignedIndex): string | undefined {
+  const written = signature.toString("latin1");
+  const [name, first] = text ? ["Release.gpg", "SIGNATURE"] : ["InRelease", "SIGNED MESSAGE"];
+  if (!written.startsWith(`-----BEGIN PGP ${first}-----`))
+    return `its ${name} does not begin with ASCII armour`;
+  return text || /\n-----END PGP SIGNATURE-----[ \t\r]*\n?$/.test(written)
+    ? undefined
+    : "its InRelease has lines after the signature";
 }
 
 /** Every key file of a managed repository must work. Elsewhere, some may be keys for something else. */
@@ -88,10 +106,13 @@ function armourFault(
   { path, bytes }: KeyFile,
   { release }: Index,
 ): Omit<Fault, "level"> | undefined {
-  if ((release && !path.endsWith(".asc")) || bytes.includes("BEGIN PGP PUBLIC KEY BLOCK"))
+  const header = release
+    ? /^-----BEGIN PGP PUBLIC KEY BLOCK-----\n/m
+    : /BEGIN PGP PUBLIC KEY BLOCK/;
+  if ((release && !path.endsWith(".asc")) || header.test(bytes.toString("latin1")))
     return undefined;
   return {
-    why: `${path} is no public key in ASCII armour`,
+    why: `${path} is no public key in ASCII armour${release ? " with Unix line ends" : ""}`,
     next: `publish the output of gpg --armor --export KEY as ${plain(path)}`,
   };
 }
@@ -133,7 +154,7 @@ async function ownKeyFault(
   if (why === undefined) return undefined;
   return {
     why: `the key ${path} does not verify it: ${why}`,
-    next: `if the key has expired, extend it; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
+    next: `if the key has expired, extend it; if the hash is weak, sign with --digest-algo SHA256; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
   };
 }
 

@@ -185,17 +185,30 @@ async function latest({ client }: Certified): Promise<Certified> {
   return { client, head: await internalsOf(client).heads.latest() };
 }
 
-async function measureLag({ url, head }: StaticMirror, newest: Certified): Promise<MirrorLag> {
+async function measureLag(mirror: StaticMirror, newest: Certified): Promise<MirrorLag> {
+  const { url, head } = mirror;
   const secondsSince = (ms: number): number => Math.max(0, Math.round((Date.now() - ms) / 1000));
   const next =
-    head.height < newest.head.height ? await newest.client.head(head.height + 1) : undefined;
+    head.height < newest.head.height && (await lacksUpdate(mirror, newest))
+      ? await newest.client.head(head.height + 1)
+      : undefined;
   return {
     url,
     height: head.height,
     newest: newest.head.height,
-    behindS: next === undefined ? 0 : secondsSince(next.tsMs),
+    behindS: next === undefined ? 0 : Math.max(1, secondsSince(next.tsMs)),
     confirmedS: secondsSince(1000 * head.leaseS),
   };
+}
+
+/** An update of a tree that the mirror does not export is none that it lacks. */
+async function lacksUpdate({ head, trees }: StaticMirror, newest: Certified): Promise<boolean> {
+  const rootsAt = async (state: VerifiedHead): Promise<string> => {
+    const all = await newest.client.list(state.trees);
+    return JSON.stringify(all.filter(({ name }) => name === noticesTree || trees.includes(name)));
+  };
+  // The hosts may have dropped the mirror's height.
+  return (await rootsAt(head).catch(() => undefined)) !== (await rootsAt(newest.head));
 }
 
 function lagFindings(
@@ -210,7 +223,7 @@ function lagFindings(
     const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so the verifying proxy refuses it`;
     return [conclusion("mirror-behind", why, laggingCure, url)];
   }
-  if (height >= newest) return [];
+  if (behindS === 0) return [];
   const why = `${url} serves height ${height} of ${newest}, and has lacked an update for ${formatAge(behindS)}`;
   return [
     conclusion(behindS > agesS.grace ? "mirror-behind" : "mirror-copying", why, laggingCure, url),

@@ -16,7 +16,14 @@ import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt, listAt } from "./certified.ts";
 import { indexTargets, type PageRequest, pageOf, pageTargets } from "./client-requests.ts";
 import { type IndexSearch, searchIndices, treeOf } from "./index-search.ts";
-import { type File, requestedPath, storedPath, type Target, wholeBytesMax } from "./targets.ts";
+import {
+  type File,
+  isCurrent,
+  requestedPath,
+  storedPath,
+  type Target,
+  wholeBytesMax,
+} from "./targets.ts";
 
 /** What to request, and where the indices of repositories are. */
 export interface Survey {
@@ -149,7 +156,8 @@ async function throughLink(state: Certified, link: string): Promise<readonly Tar
 }
 
 /** Returns a few files that were recently added, changed or deleted. A cache that ignores its rules gets those wrong. */
-async function recentChanges({ client, head }: Certified): Promise<readonly Target[]> {
+async function recentChanges(state: Certified): Promise<readonly Target[]> {
+  const { client, head } = state;
   const changes = new OneOfEach<Target>();
   const offer = ({ path, before, after }: Difference): void => {
     const [file, kind] = after ? [after, "file" as const] : [before, "deleted" as const];
@@ -167,5 +175,7 @@ async function recentChanges({ client, head }: Certified): Promise<readonly Targ
   // The hosts need not keep earlier heights.
   for (const back of [1, recentHeights])
     if (head.height > 1) await read(Math.max(1, head.height - back)).catch(() => undefined);
-  return changes.items;
+  // A link may lead to the path of a deleted file.
+  const holds = await Promise.all(changes.items.map((target) => isCurrent(state, target)));
+  return changes.items.filter((_, i) => holds[i]);
 }
