@@ -57,7 +57,7 @@ function draw(random: Prng, fault: (typeof faults)[number]) {
     hash: fault === "old packed" ? "sha256" : pick(["sha256", "sha512"]),
     keyName: pick(["key.asc", "Release.key"]),
     list: fault.endsWith("packed") ? "Packages.gz" : pick(["Packages", "Packages.gz"]),
-    isInline: fault === "trailing line" || (fault !== "binary signature" && pick([true, false])),
+    isInline: fault !== "binary signature" && pick([true, false]),
     linksPool: fault === "dangling pool" || pick([true, false]),
     linksSuite: fault === "dangling suite" || (layout.lists !== "" && pick([true, false])),
   };
@@ -118,7 +118,8 @@ describe("check agrees with apt", () => {
       ? ["--clearsign", "-o", join(index, "InRelease")]
       : [fault === "binary signature" ? "-b" : "-ba", "-o", `${release}.gpg`];
     await gpg.run("-u", fault === "other signer" ? "other@" : "owner@", ...form, release);
-    if (fault === "trailing line") await appendFile(join(index, "InRelease"), "\n");
+    if (fault === "trailing line")
+      await appendFile(join(index, isInline ? "InRelease" : "Release.gpg"), "\n");
   }
 
   async function build(root: string, drawn: Case): Promise<void> {

@@ -85,9 +85,9 @@ function formFault({ signature, text }: SignedIndex): string | undefined {
   const [name, first] = text ? ["Release.gpg", "SIGNATURE"] : ["InRelease", "SIGNED MESSAGE"];
   if (!written.startsWith(`-----BEGIN PGP ${first}-----`))
     return `its ${name} does not begin with ASCII armour`;
-  return text || /\n-----END PGP SIGNATURE-----[ \t\r]*\n?$/.test(written)
+  return /\n-----END PGP SIGNATURE-----[ \t\r]*\n?$/.test(written)
     ? undefined
-    : "its InRelease has lines after the signature";
+    : `its ${name} has lines after the signature`;
 }
 
 /** Every key file of a managed repository must work. Elsewhere, some may be keys for something else. */
@@ -154,7 +154,7 @@ async function ownKeyFault(
   if (why === undefined) return undefined;
   return {
     why: `the key ${path} does not verify it: ${why}`,
-    next: `if the key has expired, extend it; if the hash is weak, sign with --digest-algo SHA256; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
+    next: `if the key has expired, extend it; if the hash is weak, let gpg sign with SHA-256; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
   };
 }
 

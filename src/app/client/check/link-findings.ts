@@ -25,7 +25,7 @@ export async function linkFindings(
       conclusion(
         "not-probed",
         `${shown} names an earlier state, and only the newest one was checked`,
-        "try that address with smalti get, or with your package manager",
+        "try that address with your package manager, or with: smalti get LINK",
       ),
     ];
   const entry = path === "" ? undefined : await entryAt(state, path);

@@ -188,10 +188,7 @@ async function latest({ client }: Certified): Promise<Certified> {
 async function measureLag(mirror: StaticMirror, newest: Certified): Promise<MirrorLag> {
   const { url, head } = mirror;
   const secondsSince = (ms: number): number => Math.max(0, Math.round((Date.now() - ms) / 1000));
-  const next =
-    head.height < newest.head.height && (await lacksUpdate(mirror, newest))
-      ? await newest.client.head(head.height + 1)
-      : undefined;
+  const next = await firstLacked(mirror, newest);
   return {
     url,
     height: head.height,
@@ -201,14 +198,30 @@ async function measureLag(mirror: StaticMirror, newest: Certified): Promise<Mirr
   };
 }
 
-/** An update of a tree that the mirror does not export is none that it lacks. */
-async function lacksUpdate({ head, trees }: StaticMirror, newest: Certified): Promise<boolean> {
-  const rootsAt = async (state: VerifiedHead): Promise<string> => {
-    const all = await newest.client.list(state.trees);
-    return JSON.stringify(all.filter(({ name }) => name === noticesTree || trees.includes(name)));
-  };
-  // The hosts may have dropped the mirror's height.
-  return (await rootsAt(head).catch(() => undefined)) !== (await rootsAt(newest.head));
+/** Returns the first state with an update that the mirror lacks. One of a tree that it does not export is none. */
+async function firstLacked(
+  { head, trees }: StaticMirror,
+  { client, head: newest }: Certified,
+): Promise<VerifiedHead | undefined> {
+  if (head.height >= newest.height) return undefined;
+  // The hosts may have dropped a height, which then counts as different.
+  const rootsAt = (state: VerifiedHead): Promise<string | undefined> =>
+    client.list(state.trees).then(
+      (all) =>
+        JSON.stringify(all.filter(({ name }) => name === noticesTree || trees.includes(name))),
+      () => undefined,
+    );
+  const own = await rootsAt(head);
+  const isSame = async (state: VerifiedHead): Promise<boolean> =>
+    own !== undefined && own === (await rootsAt(state));
+  if (await isSame(newest)) return undefined;
+  let [same, lacked] = [head.height, newest];
+  while (lacked.height - same > 1) {
+    const middle = await client.head(Math.floor((same + lacked.height) / 2));
+    if (await isSame(middle)) same = middle.height;
+    else lacked = middle;
+  }
+  return lacked;
 }
 
 function lagFindings(

@@ -93,10 +93,10 @@ export async function survey(
   const links = new OneOfEach<string>();
   const isChosen = (path: string): boolean => {
     const [tree = ""] = path.split("/");
-    return isPlainTreeName(tree) && tree !== noticesTree && (trees?.includes(tree) ?? true);
+    const isListed = trees?.includes(tree) ?? true;
+    return isPlainTreeName(tree) && tree !== noticesTree && isListed && !isInternal(path);
   };
   const onFile = (path: string, file: File): void => {
-    if (isInternal(path)) return;
     const page = pageOf(path);
     if (page) pages.offer(`${page.kind} ${path.includes("@")}`, page);
     const chosen = file.size > limits.packedBlobBytesMax ? large : small;
