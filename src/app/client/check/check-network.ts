@@ -79,17 +79,20 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
     if (!(error instanceof NoHonestServerError)) throw error;
     return undefined;
   });
-  const proven = quick && (await awaitAllHeads({ client, head: quick }));
+  // A slow server delays both of these, so they run together.
+  const proving = quick && awaitAllHeads({ client, head: quick });
   const listed = await fetchListedMirrors(trust);
   const hosts = await observeHosts(trust, {
     others: [...others, ...listed.urls],
     mode: "probe",
     isPatient: true,
     settleMs,
-    height: proven?.head.height,
+    height: quick?.height,
   });
   const { network } = trust;
-  const { servers, height } = hosts;
+  const proven = await proving;
+  const { servers } = hosts;
+  const height = Math.max(hosts.height, proven?.head.height ?? 0);
   const named = nameHosts(network, hosts, options.locals);
   const state = proven && (await catchUp({ ...proven, trust }, hosts));
   const head = state?.head;
@@ -114,22 +117,13 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
     state && servers.length > 0 ? contentFindings(state, { hosts, named, coverage }, options) : [],
   ]);
   const silent = named.flatMap(({ name, isWriter, report }) => (isWriter && !report ? name : []));
-  // If the writers are stuck, their own findings say so.
-  const isUnproven = head
-    ? head.height < height && healthVerdict(hosts.findings) === "healthy"
-    : height > 0;
-  const unproven = conclusion(
-    "state-unproven",
-    `no server proves height ${height}`,
-    "compare your genesis with that of the writers, or omit --from; let a proxy pass on all of /.smalti/",
-  );
   return {
     height,
     silent,
     coverage,
     mirrors: silence.mirrors,
     findings: bySeverity([
-      ...(isUnproven ? [unproven] : []),
+      ...unprovenFindings(head, hosts),
       ...silence.replace(hosts.findings),
       ...(head ? timeFindings(head, hosts) : []),
       ...lieFindings([...client.lies, ...(state?.client.lies ?? [])]),
@@ -140,6 +134,24 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
       ...deeper.flat(),
     ]),
   };
+}
+
+function unprovenFindings(
+  head: VerifiedHead | undefined,
+  { height, findings }: ObservedHosts,
+): readonly HealthFinding[] {
+  // If the writers are stuck, their own findings say so.
+  const isUnproven = head
+    ? head.height < height && healthVerdict(findings) === "healthy"
+    : height > 0;
+  if (!isUnproven) return [];
+  return [
+    conclusion(
+      "state-unproven",
+      `no server proves height ${height}`,
+      "compare your genesis with that of the writers, or omit --from; let a proxy pass on all of /.smalti/",
+    ),
+  ];
 }
 
 function nameHosts(

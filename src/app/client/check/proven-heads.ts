@@ -14,7 +14,9 @@ export interface ProvenState extends Certified {
 export async function awaitAllHeads({ client, head }: Certified): Promise<ProvenState> {
   const { sources } = poolOf(client);
   const ask = async (server: string): Promise<readonly (readonly [string, VerifiedHead])[]> => {
-    const received = await sources.head(server, undefined, { timeoutMs }).catch(() => undefined);
+    const received = await sources
+      .head(server, undefined, { timeoutMs, deadlineMs: timeoutMs })
+      .catch(() => undefined);
     return received?.ok ? [[server, received.value.verified]] : [];
   };
   const heads = new Map((await Promise.all(client.servers.map(ask))).flat());
