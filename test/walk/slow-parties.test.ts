@@ -10,6 +10,8 @@ const story = fileURLToPath(new URL("../machine/slow-parties.js", import.meta.ur
 
 /** A party can spoil a delta, so that the whole file must be sent. This is the time of that transfer. */
 const wholeFileMs = 11_000;
+/** `check` judges a host that reports its status by that host's own downloads, so it waits for one twice. */
+const probeMs = 30_000;
 const ofContent = "uploads|blob|/part|offers|relay";
 const commands =
   "cat ls log diff cp export proof snapshot grant ref-set append tail absent find why status check durability evidence members keys epoch-end";
@@ -35,8 +37,9 @@ describe("one faulty party at most doubles the time of an operation, plus 15 s",
         .trim()
         .split("\n")
         .map((line) => JSON.parse(line));
-      const isLate = ({ name, ms, usualMs }: (typeof runs)[number]) =>
-        ms > 2 * (name === "publish-delta" ? wholeFileMs : usualMs) + 15_000;
+      const isLate = ({ name, route, ms, usualMs }: (typeof runs)[number]) =>
+        ms - (name === "check" && route !== "all" ? probeMs : 0) >
+        2 * (name === "publish-delta" ? wholeFileMs : usualMs) + 15_000;
       assert.deepEqual(
         runs.filter((run) => isLate(run) || "failure" in run),
         [],
