@@ -38,6 +38,7 @@ const noise: readonly (readonly [RegExp, string])[] = [
   [/[+−-]?[\d.]+ ?(ms|s|[kM]?B\/s)\b/g, "MEASURE"],
   [/(height|epoch|index|notice|leaves|commit|message|version)("?:? )\d+/gi, "$1$2N"],
   [/\d{13,}/g, "N"],
+  [/\d+ downloads? from|"verified": \d+/g, "SAMPLE"],
   [/^\d+$/gm, "N"],
   [/ +/g, " "],
 ];

@@ -108,7 +108,8 @@ export const readingModes: readonly Mode[] = [
   "quorum show --n 16",
   "mirrors poll",
   "split show",
-  "simulate --storm 1 --writers 4 --readers 1",
+  // The first seed injects no fault that --off could remove.
+  "simulate --seed 2 --storm 5 --writers 4 --readers 1",
   "simulate --epochs",
   "simulate --registers",
   "conformance --only newest true",
@@ -175,7 +176,7 @@ export const administratorModes: readonly Mode[] = [
   "epoch length 30d",
   "epoch budget 200000",
   { line: "epoch rule --writers 1 --faults 0", after: withdrawLast },
-  "epoch administrators --administrator $ADMIN --threshold 1",
+  { line: "epoch administrators --administrator $ADMIN --threshold 1", after: withdrawLast },
   "epoch upgrade",
   "epoch switch",
   "key create $N",

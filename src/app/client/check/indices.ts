@@ -46,7 +46,7 @@ export async function indexFindings(
   if (directories.length === 0) return unsearched;
   const findings = new Map<string, HealthFinding>();
   const endMs = performance.now() + allMs;
-  for (const directory of directories) {
+  for (const directory of directories.toSorted()) {
     const found = await probed(oneLine(directory, 200), async () => {
       if (performance.now() > endMs) throw new CodedError("TOO_SLOW", "there is no time left");
       const index = await readIndex(state, directory, state.rules);
