@@ -543,7 +543,9 @@ describe("check follows the paths of users", () => {
     assert.equal((await check(link)).mirrors[0].newest, newest, "it waits for a slow writer");
     trick = undefined;
     await put(at("www/files/a b+c"), "second");
+    play(t, ({ url }) => url?.includes("/head") === true && sleep(900, false));
     assert.match((await check(link)).text, /not-probed.* is not the file that it proves/);
+    trick = undefined;
     await net.must("export", at("www"), "--tree", "files");
     await rm(at("www/files/large"));
     assert.match((await check(link)).text, /downloads-fail.*large: HTTP 404/);

@@ -44,9 +44,10 @@ export async function indexFindings(
 ): Promise<readonly HealthFinding[]> {
   const unsearched = partlySearched.length === 0 ? [] : [unsearchedFinding(partlySearched)];
   if (directories.length === 0) return unsearched;
-  const findings = new Map<string, HealthFinding>();
+  const all: HealthFinding[] = [];
   const endMs = performance.now() + allMs;
-  for (const directory of directories.toSorted()) {
+  // Their order is random, so that each gets its turn in some run.
+  for (const directory of directories) {
     const found = await probed(oneLine(directory, 200), async () => {
       if (performance.now() > endMs) throw new CodedError("TOO_SLOW", "there is no time left");
       const index = await readIndex(state, directory, state.rules);
@@ -55,8 +56,11 @@ export async function indexFindings(
       if (faults.length === 0) coverage.indices.push(verifiedFile(index));
       return faults;
     });
-    for (const finding of found) findings.getOrInsert(`${finding.code} ${finding.next}`, finding);
+    all.push(...found);
   }
+  const findings = new Map<string, HealthFinding>();
+  for (const finding of all.toSorted((a, b) => a.why.localeCompare(b.why)))
+    findings.getOrInsert(`${finding.code} ${finding.next}`, finding);
   return [...findings.values(), ...unsearched];
 }
 

@@ -46,7 +46,7 @@ export async function downloadSample(
     if (result === "verified") count.verified = verified.push(target);
     else if (result !== "skipped") return result;
   }
-  return repeatQuickly(count.url, verified.find(isSmallFile), sample);
+  return repeatQuickly({ url: count.url, endMs }, verified.find(isSmallFile), sample);
 }
 
 async function tryTarget(
@@ -68,11 +68,12 @@ const isSmallFile = (target: Target): boolean =>
 
 /** Finds a rate limit, and one faulty server among several behind the URL. A host's own refusal is neither. */
 async function repeatQuickly(
-  url: string,
+  { url, endMs }: { readonly url: string; readonly endMs: number },
   target: Target | undefined,
   { height, excuse }: Sample,
 ): Promise<FailedTarget | undefined> {
   for (let i = 0; target !== undefined && i < burstRequests; i++) {
+    if (performance.now() > endMs) return { target, failure: outOfTime };
     const { failure } = await downloadOnce({ url, height }, target);
     if (failure === undefined) continue;
     const isExcused =

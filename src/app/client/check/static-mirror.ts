@@ -148,7 +148,7 @@ function notExported(target: Target, failure: Failure): SkipReason | undefined {
   return isPage && failure.kind === "status" ? "pages" : undefined;
 }
 
-/** A copy is no atomic step, so nothing is known about a mirror whose files differ from the state that it proves. */
+/** A copy is not atomic, so nothing is known about a mirror whose files differ from the state that it proves. */
 const unsettledFinding = (url: string, { path }: Target): HealthFinding =>
   conclusion(
     "not-probed",
@@ -181,8 +181,10 @@ function downloadFinding(
   );
 }
 
-async function latest({ client }: Certified): Promise<Certified> {
-  return { client, head: await internalsOf(client).heads.latest() };
+/** The quickest server may be the mirror itself, which is behind the state that is known already. */
+async function latest({ client, head }: Certified): Promise<Certified> {
+  const now = await internalsOf(client).heads.latest();
+  return { client, head: now.height > head.height ? now : head };
 }
 
 async function measureLag(mirror: StaticMirror, newest: Certified): Promise<MirrorLag> {
@@ -217,7 +219,9 @@ async function firstLacked(
   if (await isSame(newest)) return undefined;
   let [same, lacked] = [head.height, newest];
   while (lacked.height - same > 1) {
-    const middle = await client.head(Math.floor((same + lacked.height) / 2));
+    const middle = await client.head(Math.floor((same + lacked.height) / 2)).catch(() => undefined);
+    // The mirror has then lacked an update for at least that long.
+    if (middle === undefined) break;
     if (await isSame(middle)) same = middle.height;
     else lacked = middle;
   }
