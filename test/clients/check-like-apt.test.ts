@@ -29,6 +29,8 @@ const faults = [
   "expired",
   "dated ahead",
   "local time",
+  "German date",
+  "long weekday",
   "other signer",
   "binary signature",
   "trailing line",
@@ -67,6 +69,8 @@ type Case = ReturnType<typeof draw>;
 const dates: Partial<Record<Case["fault"], string>> = {
   expired: "Valid-Until: Sat, 01 Jan 2000 00:00:00 UTC\n",
   "dated ahead": "Date: Fri, 01 Jan 2100 00:00:00 UTC\n",
+  "German date": "Valid-Until: Fr, 01 Jan 2100 00:00:00 UTC\n",
+  "long weekday": "Valid-Until: Friday, 01 Jan 2100 00:00:00 UTC\n",
   "local time": "Valid-Until: Fri, 01 Jan 2100 00:00:00 +0100\n",
 };
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rename, rm } from "node:fs/promises";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
@@ -547,6 +547,9 @@ describe("check follows the paths of users", () => {
     assert.match((await check(link)).text, /not-probed.* is not the file that it proves/);
     trick = undefined;
     await net.must("export", at("www"), "--tree", "files");
+    await rename(at("www/.smalti/packs"), at("packs"));
+    assert.match((await check(link)).text, /downloads-fail: verifying clients cannot use/);
+    await rename(at("packs"), at("www/.smalti/packs"));
     await rm(at("www/files/large"));
     assert.match((await check(link)).text, /downloads-fail.*large: HTTP 404/);
   });

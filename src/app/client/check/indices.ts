@@ -26,8 +26,17 @@ const futureMs = 10_000;
 /** No index is begun after this time, milliseconds. */
 const allMs = 60_000;
 
-/** The ends of the dates that apt reads: those of HTTP, in UTC. */
-const aptDate = /^[a-z]+,? .* \d\d?:\d\d:\d\d +(GMT|UTC|Z|[+-]?0+|\d{4})$/i;
+const [day, month] = [
+  "(Mon|Tue|Wed|Thu|Fri|Sat|Sun)",
+  "(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)",
+];
+const [time, zone] = [String.raw`\d\d?:\d\d:\d\d`, "(GMT|UTC|Z|[+-]?0+)"];
+/** The dates that apt reads: the three forms of HTTP (RFC 9110 §5.6.7), in UTC. */
+const aptDates = [
+  String.raw`${day}, +\d\d? +${month} +\d{4} +${time} +${zone}`,
+  String.raw`(Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day, +\d\d?-${month}-\d\d +${time} +${zone}`,
+  String.raw`${day} +${month} +\d\d? +${time} +\d{4}`,
+].map((form) => new RegExp(`^${form}$`, "i"));
 
 /** The worst first. */
 const levels = {
@@ -115,11 +124,11 @@ function dateFault(index: Index): Fault | undefined {
   // Only some verifiers look at that time.
   if (isAhead(signedMs)) return { ...future("its signature", signedMs), level: "doubtful" };
   const until = fieldOf(release, "Valid-Until");
-  if (until && !(aptDate.test(until) && timeOf("Valid-Until")))
+  if (until && !(aptDates.some((form) => form.test(until)) && timeOf("Valid-Until")))
     return {
       level: "refused",
-      why: `its Valid-Until, ${until}, is no date in UTC`,
-      next: `write it as date -Ru does; ${rewriteCure(index)}`,
+      why: `its Valid-Until, ${until}, is no English date in UTC`,
+      next: `write it as LC_ALL=C date -Ru does; ${rewriteCure(index)}`,
     };
   if (!(timeOf("Valid-Until") < Date.now())) return undefined;
   return {

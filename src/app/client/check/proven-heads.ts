@@ -1,11 +1,10 @@
-import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { type EpochTrust, MirrorClient, poolOf } from "../verify/index.ts";
 import type { Certified } from "./certified.ts";
 
 /** A client takes the newest of the quick responses. A check also waits for the slow ones; milliseconds. */
 const timeoutMs = 4000;
 
-/** The newest state that any server proves, and the servers that have proven one. */
+/** The newest state that any server proves, and the hosts that have proven one. A static mirror may be as old as any other. */
 export interface ProvenState extends Certified {
   readonly responders: readonly string[];
 }
@@ -13,15 +12,23 @@ export interface ProvenState extends Certified {
 /** Asks every server once. `head` is a state that is known already. */
 export async function awaitAllHeads({ client, head }: Certified): Promise<ProvenState> {
   const { sources } = poolOf(client);
-  const ask = async (server: string): Promise<readonly (readonly [string, VerifiedHead])[]> => {
+  const ask = async (server: string) => {
     const received = await sources
       .head(server, undefined, { timeoutMs, deadlineMs: timeoutMs })
       .catch(() => undefined);
-    return received?.ok ? [[server, received.value.verified]] : [];
+    return received?.ok ? [{ server, ...received.value }] : [];
   };
-  const heads = new Map((await Promise.all(client.servers.map(ask))).flat());
-  const newest = heads.values().reduce((a, b) => (b.height > a.height ? b : a), head);
-  return { client, head: newest, responders: [...heads.keys()] };
+  const responses = (await Promise.all(client.servers.map(ask))).flat();
+  return {
+    client,
+    head: responses.reduce(
+      (best, { verified }) => (verified.height > best.height ? verified : best),
+      head,
+    ),
+    responders: responses.flatMap(({ server, json }) =>
+      json["static"] === undefined ? server : [],
+    ),
+  };
 }
 
 /**
@@ -32,9 +39,10 @@ export async function catchUp<State extends ProvenState & { readonly trust: Epoc
   state: State,
   { height, servers }: { readonly height: number; readonly servers: readonly string[] },
 ): Promise<State> {
-  if (height <= state.head.height) return state;
   const all = [...new Set([...servers, ...state.client.servers])];
+  const isBehind = height > state.head.height;
+  if (!isBehind && all.length === state.client.servers.length) return state;
   const client = new MirrorClient({ trust: state.trust, servers: all, marks: "none" });
-  const head = await client.head(height).catch(() => undefined);
-  return head ? { ...state, client, head } : state;
+  const head = isBehind ? await client.head(height).catch(() => undefined) : state.head;
+  return head ? { ...state, client, head, responders: [...state.responders, ...servers] } : state;
 }

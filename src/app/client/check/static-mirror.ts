@@ -1,3 +1,4 @@
+import { messageOf } from "../../../core/base/index.ts";
 import { isPlainTreeName, isTreeName, noticesTree } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import {
@@ -12,9 +13,10 @@ import { getAsUser } from "../audit/index.ts";
 import { certifiedRules, probed } from "../health/index.ts";
 import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
-import type { Certified } from "./certified.ts";
+import { type Certified, entryAt } from "./certified.ts";
 import { type Coverage, countDownloads, type SkipReason } from "./coverage.ts";
 import { type Failure, isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
+import { shuffled } from "./index-search.ts";
 import { indexFindings } from "./indices.ts";
 import type { ProvenState } from "./proven-heads.ts";
 import { downloadSample } from "./sample.ts";
@@ -117,15 +119,50 @@ export async function checkStaticMirror(
       !(await isCurrent(await latest(newest), failed.target))
     )
       return [unsettledFinding(url, failed.target)];
-    if (failed) return [downloadFinding(url, failed.target, failed.failure, code)];
-    return isVital ? indexFindings({ ...own, rules }, indices, coverage) : [];
+    return [
+      ...(failed
+        ? [downloadFinding(url, failed.target, failed.failure, code)]
+        : await proofFindings(mirror, { trust: newest.trust, targets, code })),
+      ...(isVital ? await indexFindings({ ...own, rules }, indices, coverage) : []),
+    ];
   };
   const findings = [
     ...lagFindings(lag, code),
-    ...(newest.responders.some((server) => server !== url) ? [] : [unknownLag(url)]),
+    ...(newest.responders.length > 0 ? [] : [unknownLag(url)]),
     ...(await probed(url, tryDownloads)),
   ];
   return { lag, findings };
+}
+
+/** The paths whose proofs are read from a mirror. */
+const provenMax = 8;
+
+/** Reads proofs from the mirror alone, as a user does who reaches no writer. */
+async function proofFindings(
+  { url, head }: StaticMirror,
+  {
+    trust,
+    targets,
+    code,
+  }: {
+    readonly trust: Trust;
+    readonly targets: readonly Target[];
+    readonly code: "downloads-fail" | "url-faulty";
+  },
+): Promise<readonly HealthFinding[]> {
+  const client = new MirrorClient({ trust, servers: [url], marks: "none", maxAgeS: Infinity });
+  const files = shuffled(targets.filter(({ kind }) => kind === "file")).slice(0, provenMax);
+  try {
+    const alone = { client, head: await client.newestHead() };
+    for (const { path } of files) await entryAt(alone, path);
+    return [];
+  } catch (error) {
+    const now = await staticHead(trust, url);
+    const why = `verifying clients cannot use ${url}, since it lacks the proofs of height ${head.height}: ${oneLine(messageOf(error), 200)}`;
+    const next =
+      "if an update is being copied, check it again; otherwise copy all of the export, also .smalti/, and purge a cache in front of it";
+    return [conclusion(now?.head.height === head.height ? code : "not-probed", why, next, url)];
+  }
 }
 
 /** The mirror says which trees it has, so the others must be named. */
