@@ -328,7 +328,15 @@ const faults: readonly Row[] = [
       const digest = sha256(await publish("lost", 400_000));
       await net.untilHealthy();
       for (const name of net.hosts.keys()) rmSync(largePath(net.at(name, "data"), digest));
-      return (next) => runPrinted(next, "publish", { DIR: net.at("lost"), TREE: "lost" });
+      return async (next) => {
+        assert.match(next, /smalti fsck --repair.*smalti blobs seed DIR/);
+        for (const name of net.hosts.keys())
+          for (const command of [
+            ["blobs", "seed", net.at("lost")],
+            ["fsck", "--repair"],
+          ])
+            await smalti(command, { home: net.at(name) });
+      };
     },
   ],
   [
@@ -386,7 +394,7 @@ const firewalls: readonly Row[] = [
   [
     "all links are blocked",
     "publishing-halted",
-    /0 of 4/,
+    /4 of 4 writers run, and 0 can order/,
     true,
     () => {
       const cure = block("01", "02", "03", "12", "13", "23", "10", "20", "30", "21", "31", "32")();

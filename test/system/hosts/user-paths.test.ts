@@ -479,6 +479,22 @@ describe("check follows the paths of users", () => {
       assert.equal(code, 7);
     });
 
+  test("a date without a zone is in UTC, wherever the check runs", async (t) => {
+    const [, weekday, day, month, year, time] =
+      /(\w+), (\d+) (\w+) (\d+) (\S+)/.exec(new Date(Date.now() - 7_200_000).toUTCString()) ?? [];
+    await put(
+      at("zoned/dists/stable/Release"),
+      release(`Valid-Until: ${weekday} ${month} ${day} ${time} ${year}\n`),
+    );
+    await net.must("publish", at("zoned"), "zoned");
+    t.after(() => net.must("rm", "zoned", "--max-delete", "100%"));
+    const { stdout } = await smalti(["check"], {
+      home: at("w0"),
+      env: { TZ: "America/Los_Angeles" },
+    });
+    assert.match(stdout, /it expired at/);
+  });
+
   test("it requires the index that the marker of a repository implies", async (t) => {
     await put(at("bare/el9/.smalti-packages/rpm"), "");
     await net.must("publish", at("bare"), "bare");

@@ -38,6 +38,12 @@ const aptDates = [
   String.raw`${day} +${month} +\d\d? +${time} +\d{4}`,
 ].map((form) => new RegExp(`^${form}$`, "i"));
 
+/** Returns POSIX milliseconds, or NaN for a date that apt cannot read. The third form names no zone, and means UTC. */
+function parseAptDate(text: string): number {
+  const form = aptDates.findIndex((pattern) => pattern.test(text));
+  return form < 0 ? Number.NaN : Date.parse(form === 2 ? `${text} UTC` : text);
+}
+
 /** The worst first. */
 const levels = {
   refused: { code: "index-refused", verb: "refuses" },
@@ -112,7 +118,7 @@ async function judge(state: Certified, index: Index): Promise<readonly HealthFin
 
 function dateFault(index: Index): Fault | undefined {
   const { release = new Map(), signed, rule } = index;
-  const timeOf = (field: string): number => Date.parse(fieldOf(release, field) ?? "");
+  const timeOf = (field: string): number => parseAptDate(fieldOf(release, field) ?? "");
   const isAhead = (ms = 0): boolean => ms > Date.now() + futureMs;
   const [dateMs, signedMs] = [timeOf("Date"), signed && signedAtMs(signed.signature)];
   const future = (what: string, ms = 0): Fault => ({
@@ -124,7 +130,7 @@ function dateFault(index: Index): Fault | undefined {
   // Only some verifiers look at that time.
   if (isAhead(signedMs)) return { ...future("its signature", signedMs), level: "doubtful" };
   const until = fieldOf(release, "Valid-Until");
-  if (until && !(aptDates.some((form) => form.test(until)) && timeOf("Valid-Until")))
+  if (until && Number.isNaN(timeOf("Valid-Until")))
     return {
       level: "refused",
       why: `its Valid-Until, ${until}, is no English date in UTC`,
