@@ -50,6 +50,7 @@ const skipTexts: Readonly<Record<SkipReason, string>> = {
   partial: "only the beginning of a large file is read: 16 MiB, or what arrives in 4 s",
   retried: "the first attempt failed, and only a later one succeeded",
   redirected: "it redirects them to another server, which delivers them",
+  late: "the others took too long",
   behind: "that host is behind",
   withheld: "its operator withholds them",
   pages: "it does not serve the pages that npm or pip requests, which therefore cannot use it",

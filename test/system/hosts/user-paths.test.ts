@@ -347,10 +347,32 @@ describe("check follows the paths of users", () => {
         ++count % 2 === 1 &&
         Boolean(response.writeHead(404).end()),
     );
-    assert.match(
-      (await check()).text,
-      /url-faulty.*HTTP 404, but only at times.* → if several servers/,
+    assert.match((await check()).text, /HTTP 404.*only at times.* if several servers/);
+  });
+
+  test("a mild failure does not hide an outage", async (t) => {
+    const refused = new Set<string>();
+    play(t, ({ url = "" }, response) => {
+      const isFirst = url.startsWith("/repo/dists/") && refused.size < 2 && !refused.has(url);
+      if (isFirst) refused.add(url);
+      return (isFirst || url === "/files/large") && Boolean(response.writeHead(403).end());
+    });
+    const { code, text } = await check();
+    assert.match(text, /downloads-fail.*files\/large: HTTP 403/);
+    assert.deepEqual([code, refused.size], [7, 2]);
+  });
+
+  test("the file of a link is downloaded as any other", async (t) => {
+    const link = `${proxy.url}/files/news#smalti=${(await net.host("w0").status()).group}`;
+    let refusals = 1;
+    play(
+      t,
+      ({ url }, response) =>
+        url === "/files/news" && refusals-- > 0 && Boolean(response.writeHead(403).end()),
     );
+    assert.equal((await check(link)).text, "");
+    refusals = Infinity;
+    assert.match((await check(link)).text, /downloads-fail.*news: HTTP 403; on the own port/);
   });
 
   test("it does not count a large file of which it has read only the beginning", async (t) => {
@@ -539,7 +561,7 @@ describe("check follows the paths of users", () => {
     t.after(() => net.must("rm", "held", "--max-delete", "100%"));
     assert.match(text, /index-refused.*Packages, which is taken down/);
     const link = `${proxy.url}/held/Packages#smalti=${(await net.host("w0").status()).group}`;
-    assert.match((await check(link)).text, /cannot download held\/Packages: HTTP 451/);
+    assert.match((await check(link)).text, /downloads-fail: held\/Packages is taken down/);
   });
 
   test("it takes the link of a static mirror, and reports its lag and its faults", async (t) => {
@@ -568,6 +590,34 @@ describe("check follows the paths of users", () => {
     await rename(at("packs"), at("www/.smalti/packs"));
     await rm(at("www/files/large"));
     assert.match((await check(link)).text, /downloads-fail.*large: HTTP 404/);
+  });
+
+  test("only an update excuses a static mirror, and none breaks a transfer", async (t) => {
+    const exportAgain = () => net.must("export", at("busy"), "--tree", "files");
+    await exportAgain();
+    const server = await serveStatic(at("busy"));
+    t.after(() => server.close());
+    let fault: HostileServer["trick"] | undefined;
+    const front = await serveFor(t, async (request, response) => {
+      if (!(await fault?.(request, response))) passOn(request, response, server.url);
+    });
+    const link = `${front}/files/news#smalti=${(await net.host("w0").status()).group}`;
+    fault = async ({ url }) => {
+      if (url !== "/files/news") return false;
+      fault = undefined;
+      await publish("during the check");
+      await exportAgain();
+      return false;
+    };
+    assert.equal((await check(link)).text, "");
+    await publish("not exported yet");
+    fault = on(/^\/files\/news/, (_, response) => void response.destroy());
+    assert.match((await check(link)).text, /downloads-fail.*news: ECONNRESET/);
+    fault = on(/\/packs\//, status(404));
+    assert.match(
+      (await check(link, "--from", front)).text,
+      /downloads-fail: verifying clients cannot use/,
+    );
   });
 
   test("an export drops a deleted InRelease at once, and check notices one that stays", async (t) => {

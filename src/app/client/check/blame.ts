@@ -54,9 +54,14 @@ interface Circumstances {
   readonly isCertain: boolean;
 }
 
+const withIntermittentCure = ({ followsIntermittent }: Failure, cure: string): string =>
+  followsIntermittent
+    ? `other requests failed only at times, so ${intermittentCure}; otherwise: ${cure}`
+    : cure;
+
 /** The cure for a failure that the host has not reported itself. */
 export function proxyCure(failure: Failure, circumstances: Circumstances): string {
-  const cure = cureOfProxy(failure, circumstances);
+  const cure = withIntermittentCure(failure, cureOfProxy(failure, circumstances));
   return circumstances.isCertain || failure.kind !== "altered"
     ? cure
     : `${cure}; if the proxy is in order: ${hostCure(failure)}`;
@@ -86,7 +91,11 @@ export function hostCure({ kind, hostCode = "" }: Failure): string {
 const exportAgain = "export that directory again, and copy all of it to the web server";
 
 /** The cure for a failure of a web server with an exported copy. */
-export function staticCure(
+export function staticCure(failure: Failure, { isForNpm }: { readonly isForNpm: boolean }): string {
+  return withIntermittentCure(failure, cureOfWebServer(failure, { isForNpm }));
+}
+
+function cureOfWebServer(
   { kind, detail }: Failure,
   { isForNpm }: { readonly isForNpm: boolean },
 ): string {

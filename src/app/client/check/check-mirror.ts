@@ -1,11 +1,11 @@
 import { bySeverity } from "../../shared/health/index.ts";
-import { probed } from "../health/index.ts";
 import { type EpochTrust, internalsOf, type MirrorClient } from "../verify/index.ts";
 import type { NetworkReport } from "./check-network.ts";
 import { emptyCoverage } from "./coverage.ts";
-import { type CheckedLink, linkFindings } from "./link-findings.ts";
+import type { CheckedLink } from "./link-target.ts";
 import { awaitAllHeads } from "./proven-heads.ts";
-import { checkStaticMirror, staticHead } from "./static-mirror.ts";
+import { staticHead } from "./static-head.ts";
+import { checkStaticMirror } from "./static-mirror.ts";
 
 /** Checks the static mirror of a link alone: its users need not reach the writers. `undefined` for any other server. */
 export async function checkMirror(
@@ -14,18 +14,21 @@ export async function checkMirror(
 ): Promise<NetworkReport | undefined> {
   const mirror = await staticHead(trust, url);
   if (mirror === undefined) return undefined;
-  const newest = await awaitAllHeads({ client, head: await internalsOf(client).heads.latest() });
-  const [first] = names;
-  const tree = first?.startsWith("@") ? undefined : first || undefined;
+  const newest = await awaitAllHeads(
+    { client, head: await internalsOf(client).heads.latest() },
+    trust,
+  );
   const coverage = emptyCoverage();
   const { lag, findings } = await checkStaticMirror(
     mirror,
     { ...newest, trust },
-    { isVital: true, coverage, tree },
+    { names, coverage },
   );
-  const all = [
-    ...findings,
-    ...(await probed("the link", () => linkFindings(newest, { mirror: url, names }))),
-  ];
-  return { height: lag.height, silent: [], mirrors: [lag], coverage, findings: bySeverity(all) };
+  return {
+    height: lag.height,
+    silent: [],
+    mirrors: [lag],
+    coverage,
+    findings: bySeverity(findings),
+  };
 }

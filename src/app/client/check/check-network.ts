@@ -27,16 +27,13 @@ import { copyFindings } from "./copies.ts";
 import { type Coverage, emptyCoverage } from "./coverage.ts";
 import { grantFindings } from "./grant-findings.ts";
 import { indexFindings } from "./indices.ts";
-import { linkFindings } from "./link-findings.ts";
+import { linkTarget } from "./link-target.ts";
 import { explainLocally, type NamedObservation } from "./local-causes.ts";
 import { lostHeights } from "./lost-heights.ts";
+import type { MirrorLag } from "./mirror-lag.ts";
 import { awaitAllHeads, catchUp, type ProvenState } from "./proven-heads.ts";
-import {
-  checkStaticMirror,
-  explainUnknownUrl,
-  type MirrorLag,
-  staticHead,
-} from "./static-mirror.ts";
+import { staticHead } from "./static-head.ts";
+import { checkStaticMirror, explainUnknownUrl } from "./static-mirror.ts";
 import { survey } from "./survey.ts";
 import { isCurrent, type Target } from "./targets.ts";
 import { uploadFindings } from "./upload-findings.ts";
@@ -80,7 +77,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
     return undefined;
   });
   // A slow server delays both of these, so they run together.
-  const proving = quick && awaitAllHeads({ client, head: quick });
+  const proving = quick && awaitAllHeads({ client, head: quick }, trust);
   const listed = await fetchListedMirrors(trust);
   const hosts = await observeHosts(trust, {
     others: [...others, ...listed.urls],
@@ -100,6 +97,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
   const silence = await explainSilent(named, state, {
     coverage,
     subject,
+    names,
     isHalted: hosts.findings.some(({ code }) => code === "publishing-halted"),
   });
   const deeper = await Promise.all([
@@ -111,9 +109,6 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
         ),
     probed("the heights of readers", () => lostHeights(trust, hosts)),
     uploadFindings(network, servers),
-    state && subject
-      ? probed("the link", () => linkFindings(state, { mirror: subject, names }))
-      : [],
     state && servers.length > 0 ? contentFindings(state, { hosts, named, coverage }, options) : [],
   ]);
   const silent = named.flatMap(({ name, isWriter, report }) => (isWriter && !report ? name : []));
@@ -180,9 +175,13 @@ async function explainSilent(
   state: (ProvenState & { readonly trust: EpochTrust }) | undefined,
   {
     subject,
+    names,
     isHalted,
     coverage,
-  }: Pick<CheckOptions, "subject"> & { readonly isHalted: boolean; readonly coverage: Coverage },
+  }: Pick<CheckOptions, "subject" | "names"> & {
+    readonly isHalted: boolean;
+    readonly coverage: Coverage;
+  },
 ): Promise<{
   readonly mirrors: readonly MirrorLag[];
   readonly replace: (findings: readonly HealthFinding[]) => readonly HealthFinding[];
@@ -195,7 +194,7 @@ async function explainSilent(
       return explainUnknownUrl(seen, { isVital: seen.url === subject });
     if (!mirror) return explainLocally(seen, { isHalted }).then((finding) => finding && [finding]);
     const checked = await checkStaticMirror(mirror, state, {
-      isVital: seen.url === subject,
+      names: seen.url === subject ? names : undefined,
       coverage,
     });
     mirrors.push(checked.lag);
@@ -231,7 +230,7 @@ async function contentFindings(
     readonly named: readonly NamedObservation[];
     readonly coverage: Coverage;
   },
-  { sample, subject, keyFindings }: CheckOptions,
+  { sample, subject, names, keyFindings }: CheckOptions,
 ): Promise<readonly HealthFinding[]> {
   const { trust, client, head } = state;
   const loaded = certifiedRules(trust, client.servers);
@@ -248,12 +247,17 @@ async function contentFindings(
       },
     };
     const running = named.flatMap(({ report, ...host }) => (report ? { ...host, report } : []));
-    const results = await Promise.all(running.map((host) => tryUserPaths(host, plan)));
+    const linked = await linkTarget(state, { mirror: subject ?? "", names });
+    const ofSubject = { ...plan, targets: [...linked.targets, ...plan.targets] };
+    const results = await Promise.all(
+      running.map((host) => tryUserPaths(host, host.url === subject ? ofSubject : plan)),
+    );
     const isEverywhere = running.every(({ isWriter }, i) => !isWriter || results[i]);
-    return results.flatMap((broken) => {
+    const ofHosts = results.flatMap((broken) => {
       const isAsked = broken?.host.local?.isOwn === true || broken?.host.url === subject;
       return broken ? brokenPathFinding(broken, { isVital: isEverywhere || isAsked }) : [];
     });
+    return [...linked.findings, ...ofHosts];
   };
   const [copies, ...others] = await Promise.all([
     probed("content", () => copyFindings(state, { network: trust.network, hosts, sample })),

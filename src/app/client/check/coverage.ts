@@ -21,9 +21,18 @@ export interface DownloadCount {
  * `changed`: by an update during the check. `behind`: the host lacks the height. `withheld`: by its operator.
  * `pages`: a static mirror need not serve those of npm and pip. `generated`: it lacks what hosts generate.
  * `partial`: only the beginning was read. `retried`: the first attempt failed. `redirected`: to another server.
+ * `late`: the earlier downloads used up the time.
  */
 export type SkipReason =
-  "changed" | "behind" | "withheld" | "pages" | "generated" | "partial" | "retried" | "redirected";
+  | "changed"
+  | "behind"
+  | "withheld"
+  | "pages"
+  | "generated"
+  | "partial"
+  | "retried"
+  | "redirected"
+  | "late";
 
 /** Returns the coverage of a check that has not begun. */
 export const emptyCoverage = (): Coverage => ({ downloads: [], indices: [], unexported: [] });

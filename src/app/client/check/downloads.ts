@@ -42,6 +42,8 @@ export interface Failure {
   readonly detail: string;
   /** The error code, if a host wrote the response. */
   readonly hostCode?: string | undefined;
+  /** Whether other requests have failed only at times, so that this one may have been unlucky. */
+  readonly followsIntermittent?: boolean | undefined;
   /** The height that the response names. */
   readonly height?: number | undefined;
 }
@@ -55,23 +57,25 @@ export interface Source {
 /** A large file is read for this long, and must arrive at this rate. */
 const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
 /** Any other response must be complete within this time, milliseconds. */
-const otherBudgetMs = 15_000;
+export const otherBudgetMs = 15_000;
 const npmAccepts = "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8";
 /** A host may be switching to a new height, or repairing a file. */
-const retryMs = 1500;
+export const retryMs = 1500;
 
 /** Whether a host says that its operator withholds the file. */
 export const isWithheld = ({ detail, hostCode }: Failure): boolean =>
   hostCode !== undefined && detail.startsWith("HTTP 451");
 
 /** Whether users cannot download at all. */
-export const isOutage = ({ kind }: Failure): boolean => kind !== "slow" && kind !== "intermittent";
+export const isOutage = ({ kind }: Failure): boolean =>
+  kind !== "slow" && kind !== "intermittent" && kind !== "unfollowed";
 
-/** No update makes a proxy refuse a path, or explains a response from an earlier height. */
+/** No update makes a proxy refuse a path or break a transfer, or explains a response from an earlier height. */
 export function mayFollowFromUpdate(failure: Failure, surveyed: number): boolean {
   const { kind, detail, hostCode, height = surveyed } = failure;
   if (height < surveyed) return false;
-  return kind !== "status" || hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
+  if (kind === "status") return hostCode !== undefined || /^HTTP (404|410|451)/.test(detail);
+  return kind === "altered" || kind === "stale" || kind === "address";
 }
 
 /** The result of a request. */

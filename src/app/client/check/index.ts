@@ -7,4 +7,4 @@
 export { checkMirror } from "./check-mirror.ts";
 export { checkNetwork, type NetworkReport } from "./check-network.ts";
 export type { Coverage, SkipReason } from "./coverage.ts";
-export type { MirrorLag } from "./static-mirror.ts";
+export type { MirrorLag } from "./mirror-lag.ts";

@@ -43,10 +43,5 @@ export async function explainLocally(
     ? `make the proxy pass requests to ${ownUrl}, and reload it`
     : (curesOfAddress.find(([error]) => error.test(failure))?.[1] ?? noProxy);
   const why = `${name} runs and responds at ${ownUrl}, but users cannot reach it at ${url} (${failure})`;
-  return conclusion(
-    local.isOwn && !isWriter ? "downloads-fail" : "host-unreachable",
-    why,
-    next,
-    name,
-  );
+  return conclusion(local.isOwn ? "downloads-fail" : "host-unreachable", why, next, name);
 }

@@ -4,13 +4,19 @@ import type { Certified } from "./certified.ts";
 /** A client takes the newest of the quick responses. A check also waits for the slow ones; milliseconds. */
 const timeoutMs = 4000;
 
-/** The newest state that any server proves, and the hosts that have proven one. A static mirror may be as old as any other. */
+/** Writers confirm the newest state every minute, so a reader with an older confirmation may be cut off; seconds. */
+const confirmedMaxS = 150;
+
+/** The newest state that any server proves, and the hosts whose response shows that there is no newer one. */
 export interface ProvenState extends Certified {
   readonly responders: readonly string[];
 }
 
 /** Asks every server once. `head` is a state that is known already. */
-export async function awaitAllHeads({ client, head }: Certified): Promise<ProvenState> {
+export async function awaitAllHeads(
+  { client, head }: Certified,
+  { network }: EpochTrust,
+): Promise<ProvenState> {
   const { sources } = poolOf(client);
   const ask = async (server: string) => {
     const received = await sources
@@ -18,6 +24,8 @@ export async function awaitAllHeads({ client, head }: Certified): Promise<Proven
       .catch(() => undefined);
     return received?.ok ? [{ server, ...received.value }] : [];
   };
+  const isWriter = (server: string): boolean =>
+    network.writers.some(({ http }) => http.replace(/\/+$/, "") === server);
   const responses = (await Promise.all(client.servers.map(ask))).flat();
   return {
     client,
@@ -25,9 +33,10 @@ export async function awaitAllHeads({ client, head }: Certified): Promise<Proven
       (best, { verified }) => (verified.height > best.height ? verified : best),
       head,
     ),
-    responders: responses.flatMap(({ server, json }) =>
-      json["static"] === undefined ? server : [],
-    ),
+    responders: responses.flatMap(({ server, json, verified }) => {
+      const isRecent = Date.now() / 1000 - verified.leaseS <= confirmedMaxS;
+      return json["static"] === undefined && (isRecent || isWriter(server)) ? server : [];
+    }),
   };
 }
 

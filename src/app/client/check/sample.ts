@@ -2,7 +2,7 @@
 
 import { limits } from "../../../core/base/index.ts";
 import { type DownloadCount, type SkipReason, skip } from "./coverage.ts";
-import { download, downloadOnce, type Failure } from "./downloads.ts";
+import { download, downloadOnce, type Failure, isOutage } from "./downloads.ts";
 import type { Target } from "./targets.ts";
 
 /** A request that has failed. */
@@ -32,7 +32,7 @@ const intermittent = ({ target, failure }: FailedTarget): FailedTarget => ({
   failure: { kind: "intermittent", detail: `${failure.detail}, but only at times` },
 });
 
-/** Returns the first failure; the others mostly share its cause. */
+/** Ends at an outage, since the other targets mostly share its cause. Otherwise it returns the first failure. */
 export async function downloadSample(
   count: DownloadCount,
   sample: Sample,
@@ -40,13 +40,21 @@ export async function downloadSample(
   const { targets } = sample;
   const endMs = performance.now() + allMs(targets.length);
   const verified: Target[] = [];
-  for (const target of targets) {
-    if (performance.now() > endMs) return { target, failure: outOfTime };
+  let first: FailedTarget | undefined;
+  for (const [i, target] of targets.entries()) {
+    if (performance.now() > endMs) {
+      skip(count, "late", targets.length - i);
+      return first ?? { target, failure: outOfTime };
+    }
     const result = await tryTarget(count, target, sample);
     if (result === "verified") count.verified = verified.push(target);
-    else if (result !== "skipped") return result;
+    if (typeof result === "string") continue;
+    const followsIntermittent = first?.failure.kind === "intermittent";
+    if (isOutage(result.failure))
+      return { target, failure: { ...result.failure, followsIntermittent } };
+    first ??= result;
   }
-  return repeatQuickly({ url: count.url, endMs }, verified.find(isSmallFile), sample);
+  return first ?? repeatQuickly({ url: count.url, endMs }, verified.find(isSmallFile), sample);
 }
 
 async function tryTarget(
@@ -59,7 +67,7 @@ async function tryTarget(
   const reason = failure ? await excuse({ target, failure }) : doubt;
   if (reason === undefined) return failure ? { target, failure } : "verified";
   skip(count, reason);
-  const isFrequent = (count.skipped.retried ?? 0) > retriedMax;
+  const isFrequent = reason === "retried" && (count.skipped.retried ?? 0) > retriedMax;
   return earlier && isFrequent ? intermittent({ target, failure: earlier }) : "skipped";
 }
 

@@ -1,6 +1,5 @@
 import { messageOf } from "../../../core/base/index.ts";
-import { isPlainTreeName, isTreeName, noticesTree } from "../../../core/mirror/index.ts";
-import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
+import { isPlainTreeName, noticesTree } from "../../../core/mirror/index.ts";
 import {
   conclusion,
   curesOfAddress,
@@ -11,49 +10,25 @@ import {
 } from "../../shared/health/index.ts";
 import { getAsUser } from "../audit/index.ts";
 import { certifiedRules, probed } from "../health/index.ts";
-import { type EpochTrust, formatAge, internalsOf, MirrorClient, poolOf } from "../verify/index.ts";
+import {
+  type EpochTrust,
+  internalsOf,
+  MirrorClient,
+  NoHonestServerError,
+} from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { type Coverage, countDownloads, type SkipReason } from "./coverage.ts";
-import { type Failure, isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
+import { isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
 import { shuffled } from "./index-search.ts";
 import { indexFindings } from "./indices.ts";
+import { linkTarget } from "./link-target.ts";
+import { lagFindings, type MirrorLag, measureLag } from "./mirror-lag.ts";
 import type { ProvenState } from "./proven-heads.ts";
-import { downloadSample } from "./sample.ts";
+import { downloadSample, type FailedTarget } from "./sample.ts";
+import { type StaticMirror, staticHead } from "./static-head.ts";
 import { survey } from "./survey.ts";
-import { isCurrent, isGenerated, type Target } from "./targets.ts";
-
-/** The time that an exporter may take for an update, and the ages at which `light` and other clients refuse a state; seconds. */
-const agesS = { grace: 30, staleForLight: 3600, stale: 86_400 };
-
-/** A web server with an exported copy, and the state that it proves. */
-export interface StaticMirror {
-  readonly url: string;
-  readonly head: VerifiedHead;
-  readonly trees: readonly string[];
-}
-
-/** How far a static mirror is behind. */
-export interface MirrorLag {
-  readonly url: string;
-  readonly height: number;
-  /** The newest height that any server proves. */
-  readonly newest: number;
-  /** For how long the mirror has lacked an update, seconds; 0 if it lacks none. */
-  readonly behindS: number;
-  /** Seconds since a quorum confirmed the mirror's state as the newest. */
-  readonly confirmedS: number;
-}
-
-/** Returns `undefined` unless the URL is that of a static mirror of this network. */
-export async function staticHead(trust: Trust, url: string): Promise<StaticMirror | undefined> {
-  const { sources } = poolOf(new MirrorClient({ trust, servers: [url], marks: "none" }));
-  const received = await sources.head(url, undefined, { timeoutMs: 3000 }).catch(() => undefined);
-  if (!received?.ok || received.value.json["static"] === undefined) return undefined;
-  const claimed: unknown[] = [Object(received.value.json["static"]).trees].flat();
-  const trees = claimed.filter((name) => typeof name === "string").filter(isTreeName);
-  return { url, head: received.value.verified, trees };
-}
+import { isCurrent, type Target } from "./targets.ts";
 
 /** Explains a URL at which neither a host nor a static mirror responds, if more is known than that. */
 export async function explainUnknownUrl(
@@ -78,60 +53,95 @@ export async function explainUnknownUrl(
 }
 
 interface MirrorCheck {
-  /** Whether the user has asked about this mirror. Its indices are then checked too. */
-  readonly isVital: boolean;
-  readonly tree?: string | undefined;
+  /** The path of the link, if the user has asked about this mirror. Its faults then fail the check. */
+  readonly names: readonly string[] | undefined;
   readonly coverage: Coverage;
+}
+
+/** What the probes of one mirror share. */
+interface Probe extends MirrorCheck {
+  readonly mirror: StaticMirror;
+  /** The mirror's state, which is read from any server. */
+  readonly own: Certified;
+  readonly newest: Certified & { readonly trust: EpochTrust };
+  /** The only tree to check. */
+  readonly tree: string | undefined;
+  readonly code: "downloads-fail" | "url-faulty";
 }
 
 /** Measures a mirror's lag, and downloads from it. `newest` may be the mirror's own state. */
 export async function checkStaticMirror(
   mirror: StaticMirror,
   newest: ProvenState & { readonly trust: EpochTrust },
-  { isVital, tree, coverage }: MirrorCheck,
+  { names, coverage }: MirrorCheck,
 ): Promise<{ readonly lag: MirrorLag; readonly findings: readonly HealthFinding[] }> {
   const { url, head } = mirror;
   const lag = await measureLag(mirror, newest);
   // The hosts may have dropped the mirror's height.
   const servers = [...new Set([url, ...newest.client.servers])];
   const own = { client: new MirrorClient({ trust: newest.trust, servers, marks: "none" }), head };
-  const code = isVital ? "downloads-fail" : "url-faulty";
+  const code = names ? "downloads-fail" : "url-faulty";
+  const tree = names?.[0]?.startsWith("@") ? undefined : names?.[0] || undefined;
   if (tree !== undefined && !mirror.trees.includes(tree)) {
     const next = "check the link, or export again with that tree in --tree";
     const absent = conclusion(code, `${url} does not export the tree ${tree}`, next, url);
     return { lag, findings: [...lagFindings(lag, code), absent] };
   }
-  const tryDownloads = async (): Promise<readonly HealthFinding[]> => {
-    // Without a writer, the published keys must do, as they do for the mirror's users.
-    const rules = await certifiedRules(newest.trust, servers).catch(() => []);
-    const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
-    if (tree === undefined) await noteUnexported(mirror, newest, coverage);
-    const count = countDownloads(coverage, url);
-    const failed = await downloadSample(count, {
-      // An exporter keeps deleted files for a while.
-      targets: targets.filter(({ kind }) => kind !== "deleted"),
-      height: head.height,
-      excuse: async ({ target, failure }) => notExported(target, failure),
-    });
-    if (
-      failed &&
-      mayFollowFromUpdate(failed.failure, head.height) &&
-      !(await isCurrent(await latest(newest), failed.target))
-    )
-      return [unsettledFinding(url, failed.target)];
-    return [
-      ...(failed
-        ? [downloadFinding(url, failed.target, failed.failure, code)]
-        : await proofFindings(mirror, { trust: newest.trust, targets, code })),
-      ...(isVital ? await indexFindings({ ...own, rules }, indices, coverage) : []),
-    ];
-  };
+  const probe: Probe = { mirror, own, newest, tree, code, names, coverage };
   const findings = [
     ...lagFindings(lag, code),
     ...(newest.responders.length > 0 ? [] : [unknownLag(url)]),
-    ...(await probed(url, tryDownloads)),
+    ...(await probed(url, () =>
+      contentFindings(probe).catch((error: unknown) => {
+        // The mirror is one of the servers that were asked.
+        if (!(error instanceof NoHonestServerError)) throw error;
+        return unprovenFindings(probe, error);
+      }),
+    )),
   ];
   return { lag, findings };
+}
+
+async function contentFindings(probe: Probe): Promise<readonly HealthFinding[]> {
+  const { mirror, own, newest, tree, names, coverage } = probe;
+  // Without a writer, the published keys must do, as they do for the mirror's users.
+  const rules = await certifiedRules(newest.trust, own.client.servers).catch(() => []);
+  const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
+  const linked = await linkTarget(own, { mirror: mirror.url, names: names ?? [] });
+  if (tree === undefined) await noteUnexported(mirror, newest, coverage);
+  // An exporter keeps deleted files for a while.
+  const wanted = [...linked.targets, ...targets.filter(({ kind }) => kind !== "deleted")];
+  return [
+    ...linked.findings,
+    ...(await downloadFindings(probe, wanted)),
+    ...(await proofFindings(probe, wanted)),
+    ...(names ? await indexFindings({ ...own, rules }, indices, coverage) : []),
+  ];
+}
+
+async function downloadFindings(
+  { mirror: { url, head }, own, newest, code, coverage }: Probe,
+  targets: readonly Target[],
+): Promise<readonly HealthFinding[]> {
+  let unsettled: Target | undefined;
+  const excuse = async (failed: FailedTarget): Promise<SkipReason | undefined> => {
+    const { target, failure } = failed;
+    const reason = notExported(failed);
+    if (reason !== undefined || !mayFollowFromUpdate(failure, head.height)) return reason;
+    const now = (await staticHead(newest.trust, url))?.head ?? head;
+    const isReplaced =
+      now.height > head.height && !(await isCurrent({ client: own.client, head: now }, target));
+    if (isReplaced) return "changed";
+    if (await isCurrent(await latest(newest), target)) return undefined;
+    unsettled ??= target;
+    return "changed";
+  };
+  const count = countDownloads(coverage, url);
+  const failed = await downloadSample(count, { targets, height: head.height, excuse });
+  return [
+    ...(failed ? [downloadFinding(url, failed, code)] : []),
+    ...(unsettled ? [unsettledFinding(url, unsettled)] : []),
+  ];
 }
 
 /** The paths whose proofs are read from a mirror. */
@@ -139,30 +149,33 @@ const provenMax = 8;
 
 /** Reads proofs from the mirror alone, as a user does who reaches no writer. */
 async function proofFindings(
-  { url, head }: StaticMirror,
-  {
-    trust,
-    targets,
-    code,
-  }: {
-    readonly trust: Trust;
-    readonly targets: readonly Target[];
-    readonly code: "downloads-fail" | "url-faulty";
-  },
+  probe: Probe,
+  targets: readonly Target[],
 ): Promise<readonly HealthFinding[]> {
-  const client = new MirrorClient({ trust, servers: [url], marks: "none", maxAgeS: Infinity });
-  const files = shuffled(targets.filter(({ kind }) => kind === "file")).slice(0, provenMax);
+  const [{ trust }, servers] = [probe.newest, [probe.mirror.url]];
+  const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
+  // The first one is that of the link.
+  const [first, ...others] = targets.filter(({ kind }) => kind === "file");
   try {
     const alone = { client, head: await client.newestHead() };
-    for (const { path } of files) await entryAt(alone, path);
+    for (const { path } of first ? [first, ...shuffled(others)].slice(0, provenMax) : [])
+      await entryAt(alone, path);
     return [];
   } catch (error) {
-    const now = await staticHead(trust, url);
-    const why = `verifying clients cannot use ${url}, since it lacks the proofs of height ${head.height}: ${oneLine(messageOf(error), 200)}`;
-    const next =
-      "if an update is being copied, check it again; otherwise copy all of the export, also .smalti/, and purge a cache in front of it";
-    return [conclusion(now?.head.height === head.height ? code : "not-probed", why, next, url)];
+    return unprovenFindings(probe, error);
   }
+}
+
+async function unprovenFindings(
+  { mirror: { url, head }, newest, code }: Probe,
+  error: unknown,
+): Promise<readonly HealthFinding[]> {
+  const now = await staticHead(newest.trust, url);
+  const why = `verifying clients cannot use ${url}, since it does not deliver the proofs of height ${head.height}: ${oneLine(messageOf(error), 200)}`;
+  const next =
+    "if an update is being copied, check it again; otherwise copy all of the export, also .smalti/, let the web server serve all of it, and purge a cache in front of it";
+  const isUpdated = now !== undefined && now.head.height > head.height;
+  return [conclusion(isUpdated ? "not-probed" : code, why, next, url)];
 }
 
 /** The mirror says which trees it has, so the others must be named. */
@@ -178,11 +191,11 @@ async function noteUnexported(
 }
 
 /** An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`. */
-function notExported(target: Target, failure: Failure): SkipReason | undefined {
-  const { kind } = target;
-  if (isGenerated(target)) return "generated";
-  const isPage = kind === "packument" || kind === "project";
-  return isPage && failure.kind === "status" ? "pages" : undefined;
+function notExported({ target, failure }: FailedTarget): SkipReason | undefined {
+  if ("via" in target) return "generated";
+  if (failure.kind !== "status") return undefined;
+  if (target.kind === "key") return "generated";
+  return target.kind === "packument" || target.kind === "project" ? "pages" : undefined;
 }
 
 /** A copy is not atomic, so nothing is known about a mirror whose files differ from the state that it proves. */
@@ -204,9 +217,8 @@ const unknownLag = (url: string): HealthFinding =>
 
 function downloadFinding(
   url: string,
-  { kind, path }: Target,
-  failure: Failure,
-  code: "downloads-fail" | "url-faulty",
+  { target: { kind, path }, failure }: FailedTarget,
+  code: Probe["code"],
 ): HealthFinding {
   if (failure.kind === "unfollowed") return unfollowedFinding(url, failure);
   const why = `users cannot download ${url}/${oneLine(path, 300)}: ${failure.detail}`;
@@ -222,64 +234,4 @@ function downloadFinding(
 async function latest({ client, head }: Certified): Promise<Certified> {
   const now = await internalsOf(client).heads.latest();
   return { client, head: now.height > head.height ? now : head };
-}
-
-async function measureLag(mirror: StaticMirror, newest: Certified): Promise<MirrorLag> {
-  const { url, head } = mirror;
-  const secondsSince = (ms: number): number => Math.max(0, Math.round((Date.now() - ms) / 1000));
-  const next = await firstLacked(mirror, newest);
-  return {
-    url,
-    height: head.height,
-    newest: newest.head.height,
-    behindS: next === undefined ? 0 : Math.max(1, secondsSince(next.tsMs)),
-    confirmedS: secondsSince(1000 * head.leaseS),
-  };
-}
-
-/** Returns the first state with an update that the mirror lacks. One of a tree that it does not export is none. */
-async function firstLacked(
-  { head, trees }: StaticMirror,
-  { client, head: newest }: Certified,
-): Promise<VerifiedHead | undefined> {
-  if (head.height >= newest.height) return undefined;
-  // The hosts may have dropped a height, which then counts as different.
-  const rootsAt = (state: VerifiedHead): Promise<string | undefined> =>
-    client.list(state.trees).then(
-      (all) =>
-        JSON.stringify(all.filter(({ name }) => name === noticesTree || trees.includes(name))),
-      () => undefined,
-    );
-  const own = await rootsAt(head);
-  const isSame = async (state: VerifiedHead): Promise<boolean> =>
-    own !== undefined && own === (await rootsAt(state));
-  if (await isSame(newest)) return undefined;
-  let [same, lacked] = [head.height, newest];
-  while (lacked.height - same > 1) {
-    const middle = await client.head(Math.floor((same + lacked.height) / 2)).catch(() => undefined);
-    // The mirror has then lacked an update for at least that long.
-    if (middle === undefined) break;
-    if (await isSame(middle)) same = middle.height;
-    else lacked = middle;
-  }
-  return lacked;
-}
-
-function lagFindings(
-  { url, height, newest, behindS, confirmedS }: MirrorLag,
-  code: "downloads-fail" | "url-faulty",
-): readonly HealthFinding[] {
-  if (confirmedS > agesS.stale) {
-    const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so verifying clients refuse it`;
-    return [conclusion(code, why, laggingCure, url)];
-  }
-  if (confirmedS > agesS.staleForLight) {
-    const why = `the state of ${url} was last confirmed ${formatAge(confirmedS)} ago, so the verifying proxy refuses it`;
-    return [conclusion("mirror-behind", why, laggingCure, url)];
-  }
-  if (behindS === 0) return [];
-  const why = `${url} serves height ${height} of ${newest}, and has lacked an update for ${formatAge(behindS)}`;
-  return [
-    conclusion(behindS > agesS.grace ? "mirror-behind" : "mirror-copying", why, laggingCure, url),
-  ];
 }

@@ -23,6 +23,7 @@ import {
   storedPath,
   type Target,
   wholeBytesMax,
+  withChunks,
 } from "./targets.ts";
 
 /** What to request, and where the indices of repositories are. */
@@ -130,16 +131,6 @@ export async function survey(
     )
       targets.push(await withChunks(state, target));
   return { targets, indices };
-}
-
-async function withChunks({ client }: Certified, target: Target): Promise<Target> {
-  if (target.kind !== "file" || target.file.size <= limits.blobChunkBytes) return target;
-  const { chunks } = target.file;
-  // The publisher may have stated no chunk list, or a false one.
-  return {
-    ...target,
-    chunks: chunks && (await client.chunkList({ ...target.file, chunks }).catch(() => undefined)),
-  };
 }
 
 /** Returns a file that a request reaches through a link. A copy of an export may lack the links. */

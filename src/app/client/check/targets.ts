@@ -1,3 +1,4 @@
+import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
@@ -13,7 +14,7 @@ export type Target =
       readonly file: File;
       /** The digests of its chunks, which verify a download that is not read to its end. */
       readonly chunks?: Uint8Array | undefined;
-      /** Whether a whole repository is unusable without it. */
+      /** Whether a whole repository is unusable without it, or the user has asked about it. */
       readonly isRequired?: boolean;
     }
   /** A file that clients try first, and that does not exist. */
@@ -57,4 +58,15 @@ export async function isCurrent(state: Certified, target: Target): Promise<boole
   const notices = await viewOfState(state.client, state.head).notices();
   const isSame = entry?.kind === "file" && entry.digest === target.file.digest;
   return isSame && (await notices.covering(path, entry.digest)).length === 0;
+}
+
+/** Adds the chunk list of a large file. */
+export async function withChunks({ client }: Certified, target: Target): Promise<Target> {
+  if (target.kind !== "file" || target.file.size <= limits.blobChunkBytes) return target;
+  const { chunks } = target.file;
+  // The publisher may have stated no chunk list, or a false one.
+  return {
+    ...target,
+    chunks: chunks && (await client.chunkList({ ...target.file, chunks }).catch(() => undefined)),
+  };
 }

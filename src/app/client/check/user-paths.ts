@@ -70,7 +70,7 @@ const request = async (source: Source, target: Target | undefined): Promise<Fail
 const mayBeWithheld = (target: Target, failure: Failure): boolean =>
   isWithheld(failure) && !(target.kind === "file" && target.isRequired);
 
-async function firstFailure(
+async function worstFailure(
   count: DownloadCount,
   { targets, height, isCurrent }: Plan,
 ): Promise<Pick<Comparison, "target" | "failure"> | undefined> {
@@ -81,9 +81,9 @@ async function firstFailure(
     return isFew && mayBeWithheld(target, failure) ? "withheld" : undefined;
   };
   const failed = await downloadSample(count, { targets, height, excuse });
-  if (failed !== undefined) return failed;
+  if (failed && isOutage(failed.failure)) return failed;
   const failure = await downloadHead({ url: count.url, height });
-  return failure && { target: undefined, failure };
+  return failure && (isOutage(failure) || !failed) ? { target: undefined, failure } : failed;
 }
 
 /** Repeats a request that has failed on the host's own port. */
@@ -97,7 +97,7 @@ async function compare(
   return explain(host, { target, failure, direct, isDirect: url === host.url });
 }
 
-/** Downloads the targets of a height through a host's URL. Returns the first failure; the others mostly share its cause. */
+/** Downloads the targets of a height through a host's URL. Returns the worst failure. */
 export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<BrokenPath | undefined> {
   const { height } = plan;
   // A cache may have kept the status too.
@@ -107,7 +107,7 @@ export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<Broken
   // Releases that do not report their port generate no keys or redirects either.
   const isOld = host.report.health?.port === undefined;
   const targets = plan.targets.filter((target) => !(isOld && isGenerated(target)));
-  const failed = await firstFailure(count, { ...plan, targets });
+  const failed = await worstFailure(count, { ...plan, targets });
   return failed && compare(host, { ...failed, height });
 }
 
