@@ -11,6 +11,7 @@ import { main } from "../support/cli.ts";
 import { contentOf, put } from "../support/clients/ecosystem.ts";
 import { ecosystems } from "../support/clients/ecosystems.ts";
 import { sumdbKey } from "../support/clients/go-sumdb.ts";
+import { assertShown, Page, typed } from "../support/clients/page.ts";
 import { dnfBelow, pacmanBelow } from "../support/clients/system-packages.ts";
 import { LightProcess } from "../support/hosts/light.ts";
 import { type Net, startNet, until } from "../support/hosts/net.ts";
@@ -18,15 +19,8 @@ import { needTools, runTool, type Tool } from "../support/tools.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 
-const page = "docs/guides/package-managers.md";
-
-/** Heading of a section → the text below it. */
-const sections = new Map(
-  readFileSync(join(root, page), "utf8")
-    .split(/^## /m)
-    .slice(1)
-    .map((text) => [text.slice(0, text.indexOf("\n")), text] as const),
-);
+const path = "docs/guides/package-managers.md";
+const sections = readFileSync(join(root, path), "utf8").match(/(?<=^## ).*/gm) ?? [];
 
 /** Heading of a section → the archives that it publishes, as directory in the sandbox → ecosystem. */
 const guides: Readonly<Record<string, Readonly<Record<string, string>>>> = {
@@ -46,13 +40,11 @@ const guides: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 /** Ecosystem → name under which its content was generated, where that differs. */
 const contents: Readonly<Record<string, string>> = { v2: "skopeo" };
 
-/** Returns the shell commands of a section to publish or to use an archive. */
-function blockOf(heading: string, kind: "publish" | "use"): string {
-  const text = sections.get(heading) ?? "";
-  const [, block] = new RegExp(`^\`\`\`sh ${kind}\\n([\\s\\S]*?)^\`\`\`$`, "m").exec(text) ?? [];
-  assert.ok(block, `${page}: "${heading}" has a block of commands to ${kind}`);
-  return block;
-}
+const page = new Page(path);
+/** Heading of a section → its commands to publish and to use an archive. */
+const blocks = new Map(
+  sections.map((heading) => [heading, [page.next("publish"), page.next("use")]] as const),
+);
 
 /** Whether a file below the directory is or contains `content`. */
 async function holds(directory: string, content: Buffer): Promise<boolean> {
@@ -66,7 +58,7 @@ async function holds(directory: string, content: Buffer): Promise<boolean> {
   return false;
 }
 
-describe(`the commands of ${page} work as they are written`, () => {
+describe(`the commands of ${path} work as they are written`, () => {
   let net: Net;
   let work: string;
   let light: LightProcess;
@@ -93,14 +85,19 @@ describe(`the commands of ${page} work as they are written`, () => {
   });
 
   /** Runs commands of a guide in `cwd`, with the configuration and the state of package managers below it. */
-  async function run(lines: string, cwd: string, more: NodeJS.ProcessEnv): Promise<void> {
+  async function run(
+    commands: readonly string[],
+    cwd: string,
+    more: NodeJS.ProcessEnv,
+  ): Promise<void> {
+    const lines = commands.map(typed).join("\n");
     const etc = join(cwd, "etc-apt");
     const [dnf, pacman] = [await dnfBelow(cwd), await pacmanBelow(cwd)];
     const wrappers = Object.entries({ dnf, pacman, "pacman-key": pacman }).map(
       ([tool, flags]) => `${tool}() { command ${tool} ${flags.join(" ")} "$@"; }`,
     );
     const sandboxed = lines.replaceAll("/etc/apt", etc).replaceAll(/\/etc(?=\/(yum|pacman))/g, cwd);
-    const script = ["set -euo pipefail", ...wrappers, sandboxed].join("\n");
+    const script = ["set -euo pipefail", "exec 2>&1", ...wrappers, sandboxed].join("\n");
     const env = {
       ...process.env,
       PATH: `${join(work, "bin")}:${join(root, "node_modules/.bin")}:${process.env["PATH"]}`,
@@ -115,6 +112,7 @@ describe(`the commands of ${page} work as they are written`, () => {
     };
     const { code, stdout, stderr } = await runTool("bash", ["-c", script], { cwd, env });
     assert.equal(code, 0, `${lines}\n${stdout}\n${stderr}`);
+    if (commands.join("\n") !== lines) assertShown(commands, stdout);
   }
 
   async function aptSandbox(cwd: string): Promise<NodeJS.ProcessEnv> {
@@ -165,7 +163,8 @@ describe(`the commands of ${page} work as they are written`, () => {
         for (const generation of [1, 2] as const)
           await ecosystems.get(name)?.make(join(publisher, directory), generation);
       }
-      await run(blockOf(guide, "publish"), publisher, {});
+      const [publishing = [], using = []] = blocks.get(guide) ?? [];
+      await run(publishing, publisher, {});
       const newest = Math.max(...(await net.agree(before + 1)).map(({ height }) => height));
       // Light looks for a newer state only when it gets a request.
       const hasCome = async (): Promise<boolean> => {
@@ -173,10 +172,10 @@ describe(`the commands of ${page} work as they are written`, () => {
         return (await light.status()).height >= newest;
       };
       await until(hasCome, 30_000, "light has the new height");
-      const path = await readFile(join(publisher, "path"), "utf8").catch(() => "");
-      const given = { URL: light.url, STORE_PATH: path, SUMDB: sumdbKey };
+      const storePath = await readFile(join(publisher, "path"), "utf8").catch(() => "");
+      const given = { URL: light.url, STORE_PATH: storePath, SUMDB: sumdbKey };
       const env = { ...given, ...(await aptSandbox(user)) };
-      await run(blockOf(guide, "use"), user, env);
+      await run(using, user, env);
       const [name = ""] = Object.values(archives);
       assert.ok(
         await holds(user, contentOf(contents[name] ?? name, 2)),
@@ -185,6 +184,7 @@ describe(`the commands of ${page} work as they are written`, () => {
     });
 
   test("every section is tested", () => {
-    assert.deepEqual([...sections.keys()], Object.keys(guides));
+    assert.deepEqual(sections, Object.keys(guides));
+    page.assertDone();
   });
 });

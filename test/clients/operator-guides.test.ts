@@ -215,7 +215,12 @@ function operators(): void {
     const HOME = "/var/lib/smalti/mirror";
     const settings = `printf '%s\\n' [retain] '${heights}' '${monthly}' >>${HOME}/config/config.toml`;
     const restart = ["kill $!; wait", `smalti start --home ${HOME}`];
-    await follow(on("mirror"), [settings, ...restart, `smalti status --wait --home ${HOME}`]);
+    await follow(on("mirror"), [
+      settings,
+      ...page.next(),
+      ...restart,
+      `smalti status --wait --home ${HOME}`,
+    ]);
     await follow(on("mirror"), page.inText("smalti gc"), { HOME });
   });
 

@@ -22,6 +22,7 @@ import { loadGenesis } from "../../../src/app/shared/trust-files/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import { put, sha } from "../../support/clients/ecosystem.ts";
 import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
+import { assertShown, Page } from "../../support/clients/page.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { Net, smalti, until } from "../../support/hosts/net.ts";
 import { serveStatic } from "../../support/http/download-site.ts";
@@ -253,6 +254,12 @@ describe("check follows the paths of users", () => {
       assert.match(text, expected);
       assert.notEqual(code, 0);
     });
+
+  test("it prints what docs/operating/proxy.md shows", async (t) => {
+    play(t, on(/./, status(502)));
+    const { stdout } = await smalti(["check"], { home: at("w0") });
+    assertShown(new Page("docs/operating/proxy.md").next(), stdout);
+  });
 
   test("no target passes with a response that its client could not use", async (t) => {
     await put(at("detached/dists/s/Release"), "SHA256:\n");

@@ -7,7 +7,7 @@ import { readLink } from "../../../src/app/client/links/index.ts";
 import type { LogWitnessRow } from "../../../src/app/shared/api/index.ts";
 import { formatLink } from "../../../src/app/shared/genesis/index.ts";
 import { loadGenesis, loadLogWitnessPolicy } from "../../../src/app/shared/trust-files/index.ts";
-import { Page } from "../../support/clients/page.ts";
+import { assertShown, Page, typed } from "../../support/clients/page.ts";
 import { LightProcess } from "../../support/hosts/light.ts";
 import { type HostProcess, type Net, startNet } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
@@ -60,8 +60,9 @@ describe("outside witnesses cosign the log of a sole writer", () => {
     net = await startNet({ writers: 1, readers: 0 });
     writer = net.host("w0");
     let logKey = "";
-    for (const command of page.next("administrator"))
-      logKey = await net.must(...command.split(" ").slice(1));
+    const commands = page.next("administrator");
+    for (const command of commands) logKey = await net.must(...typed(command).split(" ").slice(1));
+    assertShown(commands, logKey);
     const start = () => new TestWitness(logKey).listen();
     [a, b, c] = [await start(), await start(), await start()];
     let [, text = ""] = page.find(/```text\n([^`]+)/);
@@ -86,10 +87,9 @@ describe("outside witnesses cosign the log of a sole writer", () => {
       SMALTI_GENESIS: inHome("config/genesis.json"),
       POLICY: policy(),
     });
-    assert.equal(
-      await outputOf(user(['cp "$POLICY" .', ...page.next("user")].join("\n"))),
-      "first",
-    );
+    const commands = page.next("user");
+    const script = ['cp "$POLICY" .', ...commands.map(typed)].join("\n");
+    assertShown(commands, await outputOf(user(script)));
     page.assertDone();
   });
 

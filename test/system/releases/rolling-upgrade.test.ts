@@ -13,6 +13,7 @@ import { defined, protocolVersions } from "../../../src/core/base/index.ts";
 import { createKeyFile, loadKeyFile } from "../../../src/io/files/index.ts";
 import { main } from "../../support/cli.ts";
 import { debOf, npmOf, wheelOf } from "../../support/clients/package-files.ts";
+import { assertShown, Page, typed } from "../../support/clients/page.ts";
 import { publishFile, untilProtocol } from "../../support/consensus/protocol.ts";
 import { noEvidence } from "../../support/consensus/signed-blocks.ts";
 import { checkHistory, Load } from "../../support/hosts/load.ts";
@@ -323,6 +324,10 @@ describe("a living network of release c91f04a4", () => {
   let key: string;
   let embargo: Embargo;
   let epoch = 0;
+  const guide = new Page("docs/operating/upgrade.md");
+  const [asking, switching] = [guide.next(), guide.next()];
+  const type = async (commands: readonly string[]): Promise<void> =>
+    assertShown(commands, await net.must(...typed(commands.join()).split(" ").slice(1)));
 
   before(async () => {
     net = await startMixed({ writers: 4, readers: 1, protocol: 5 }, released);
@@ -372,6 +377,7 @@ describe("a living network of release c91f04a4", () => {
 
   test("takes in hosts of this release, which catch up from the released ones", async () => {
     await move(main, ["r0", "w3"]);
+    await type(asking);
     await assertCatchesUp();
   });
 
@@ -383,7 +389,7 @@ describe("a living network of release c91f04a4", () => {
 
   test("switches to pbft and the newest protocol version, with its key and its embargo", async () => {
     await move(main, ["w3", "r0"]);
-    await net.must("epoch", "switch");
+    await type(switching);
     await untilReshared(net, ++epoch);
     await untilProtocol(net, protocolVersions.newest);
     await assertSigns(net, key, "after the upgrade\n");
