@@ -21,6 +21,9 @@ const programs = fileURLToPath(new URL("../../../node_modules/.bin", import.meta
 const page = new Page("docs/guides/repository.md");
 const serve = page.next("serve");
 
+/** A proxy's filter may tell these apart. pnpm and Yarn also name npm. */
+const programOf = (agent: string): string | undefined => /APT|dnf|npm|pip|curl/.exec(agent)?.[0];
+
 /** Leaves out of a path what differs between packages, and the address of the user's usual registry. */
 const kindOfRequest = (path: string): string =>
   decodeURIComponent(path)
@@ -134,11 +137,13 @@ describe(`the commands of ${page.path} work as they are written`, () => {
         ...log.matchAll(/"GET \/(?:packages|public)\/(\S+) \S+ [23]\d\d .* "(.*)"$/gm),
       ];
       const own = lines.filter(([, , agent = ""]) => agent.includes("smalti") === isCheck);
-      return new Set(own.map(([, path = ""]) => kindOfRequest(path)));
+      return new Set(
+        own.map(([, path = "", agent = ""]) => `${programOf(agent)} ${kindOfRequest(path)}`),
+      );
     };
     const ofUsers = await kindsOf(false);
     // pnpm alone requests this, and a package need not have that tag.
-    ofUsers.delete("NAME/latest");
+    ofUsers.delete("npm NAME/latest");
     assert.ok(ofUsers.size >= 12, [...ofUsers].join(" "));
     const missed = async (): Promise<readonly string[]> => [
       ...ofUsers.difference(await kindsOf(true)),

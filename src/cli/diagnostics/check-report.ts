@@ -53,7 +53,6 @@ const skipTexts: Readonly<Record<SkipReason, string>> = {
   late: "the others took too long",
   behind: "that host is behind",
   withheld: "its operator withholds them",
-  pages: "it does not serve the pages that npm or pip requests, which therefore cannot use it",
   generated:
     "a static mirror lacks the key.asc beside an index and the redirects for npm and pip; its users need other addresses than those that a host shows",
 };

@@ -10,6 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { gzipSync } from "node:zlib";
 import { download } from "../../../src/app/client/check/downloads.ts";
 import { survey } from "../../../src/app/client/check/survey.ts";
 import { certifiedRules } from "../../../src/app/client/health/index.ts";
@@ -223,6 +224,20 @@ describe("check follows the paths of users", () => {
       /it has a Content-Encoding/,
     ],
     [
+      "a page for pip has another media type",
+      /\/simple\/demo\/$/,
+      async ({ url }, response) =>
+        void response.end(await (await fetch(`${net.host("r0").http}${url}`)).text()),
+      /its Content-Type is missing, and pip needs text\/html.* → .*mime.types/,
+    ],
+    [
+      "a proxy drops queries",
+      /\/head\?/,
+      async (_, response) =>
+        void response.end(await (await fetch(net.host("r0").http + headEndpoint.url({}))).text()),
+      /the query of a request has no effect.* → make the proxy pass queries on/,
+    ],
+    [
       "a redirect loops",
       /^\/files\/(news|a%20)/,
       ({ url }, response) => void response.writeHead(301, { location: url }).end(),
@@ -254,6 +269,42 @@ describe("check follows the paths of users", () => {
       assert.match(text, expected);
       assert.notEqual(code, 0);
     });
+
+  for (const program of ["curl", "pip", "npm", "Debian APT"])
+    test(`it fails if a proxy refuses ${program}`, async (t) => {
+      play(
+        t,
+        ({ headers }, response) =>
+          headers["user-agent"]?.startsWith(program) === true &&
+          Boolean(response.writeHead(403).end()),
+      );
+      assert.match((await check()).text, /downloads-fail.*HTTP 403.* → .*User-Agent/);
+    });
+
+  test("it accepts pages that a proxy compresses", async (t) => {
+    let compressed = 0;
+    play(t, async ({ url, headers }, response) => {
+      if (headers["accept-encoding"] !== "gzip" || url?.includes("/.or/")) return false;
+      const own = await fetch(net.host("r0").http + url, {
+        headers: { accept: `${headers.accept}` },
+      });
+      const labels = {
+        "content-type": `${own.headers.get("content-type")}`,
+        "content-encoding": "gzip",
+      };
+      compressed++;
+      return Boolean(response.writeHead(200, labels).end(gzipSync(await own.bytes())));
+    });
+    assert.deepEqual([(await check()).text, compressed > 1], ["", true]);
+  });
+
+  test("it fails if npm cannot use a static mirror", async (t) => {
+    await net.must("export", at("npm-www"), "--tree", "repo");
+    const server = await serveStatic(at("npm-www"));
+    t.after(() => server.close());
+    const link = `${server.url}/repo/#smalti=${(await net.host("w0").status()).group}`;
+    assert.match((await check(link)).text, /downloads-fail.*HTTP 404 → .*--external/);
+  });
 
   test("it prints what docs/operating/proxy.md shows", async (t) => {
     play(t, on(/./, status(502)));

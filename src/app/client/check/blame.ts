@@ -12,10 +12,18 @@ export const rateLimitCure: string = `raise the rate and connection limits of th
 
 const intermittentCure = `if several servers share that URL, check each of them; ${rateLimitCure}`;
 
-const proxyCuresByStatus: Cures = [
+const typeCure =
+  "send that page with its own Content-Type, and index.html as text/html (nginx: include mime.types)";
+
+const proxyCuresByDetail: Cures = [
+  [/^its Content-Type/, typeCure],
+  [
+    /^the query/,
+    "make the proxy pass queries on, and a cache keep them in its key (nginx: no $uri in proxy_pass or proxy_cache_key); then purge that cache",
+  ],
   [
     /^HTTP 40[13]/,
-    "the proxy denies that request: correct its access rules, or give it read access to the files that it sends itself",
+    "the proxy denies that request: correct its access rules and its filters for User-Agent, or give it read access to the files that it sends itself",
   ],
   [
     /^HTTP 40[04]/,
@@ -74,7 +82,7 @@ function cureOfProxy({ kind, detail }: Failure, { isLarge, usesSendfile }: Circu
     return sendfileCure;
   if (kind === "transfer" && !/^(ECONNRESET|SILENT|HPE_|EPIPE)/.test(detail))
     return unreachableCure(detail, "");
-  return proxyCuresByStatus.find(([status]) => status.test(detail))?.[1] ?? proxyCures[kind];
+  return proxyCuresByDetail.find(([pattern]) => pattern.test(detail))?.[1] ?? proxyCures[kind];
 }
 
 /** The cure for a failure of the host itself. */
@@ -90,28 +98,35 @@ export function hostCure({ kind, hostCode = "" }: Failure): string {
 
 const exportAgain = "export that directory again, and copy all of it to the web server";
 
+const pageCure =
+  "export with the public URL of that directory in --external, copy all of it to the web server, and let that serve index.html for a directory";
+
+const accessCure =
+  "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules and its filters for User-Agent";
+
 /** The cure for a failure of a web server with an exported copy. */
-export function staticCure(failure: Failure, { isForNpm }: { readonly isForNpm: boolean }): string {
-  return withIntermittentCure(failure, cureOfWebServer(failure, { isForNpm }));
+export function staticCure(failure: Failure, { isPage }: { readonly isPage: boolean }): string {
+  return withIntermittentCure(failure, cureOfWebServer(failure, { isPage }));
 }
 
 function cureOfWebServer(
   { kind, detail }: Failure,
-  { isForNpm }: { readonly isForNpm: boolean },
+  { isPage }: { readonly isPage: boolean },
 ): string {
   if (kind === "intermittent") return intermittentCure;
   const ofRedirect = kind === "address" ? redirectCure(detail) : undefined;
   if (ofRedirect !== undefined) return ofRedirect;
+  if (detail.startsWith("its Content-Type")) return typeCure;
   if (detail.endsWith("must get 404"))
     return "let the web server respond with 404 for missing files (S3: allow everyone to list the bucket); or publish an InRelease";
-  if (/^HTTP 40[13]/.test(detail))
-    return "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules";
+  // A web server may refuse a directory without an index page, too.
+  if (/^HTTP 40[13]/.test(detail)) return isPage ? `${pageCure}; or ${accessCure}` : accessCure;
   if (/^HTTP (429|503)/.test(detail))
     return "raise the rate limits of the web server, and see its error log";
   if (kind === "transfer") return "see the error log of the web server";
   if (kind === "slow") return "raise the bandwidth limit of the web server";
-  if (kind === "address" || isForNpm)
-    return "export with the public URL of that directory in --external, and copy all of it to the web server; let that serve index.html for a directory; correct its redirects, and purge its cache";
+  if (kind === "address" || isPage)
+    return `${pageCure}; correct its redirects, and purge its cache`;
   return `${exportAgain.replace("export", "export --checksum")}; purge a cache in front of it, and let it send files unchanged`;
 }
 

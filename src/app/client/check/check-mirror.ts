@@ -1,7 +1,7 @@
 import { bySeverity } from "../../shared/health/index.ts";
 import { type EpochTrust, internalsOf, type MirrorClient } from "../verify/index.ts";
 import type { NetworkReport } from "./check-network.ts";
-import { emptyCoverage } from "./coverage.ts";
+import { emptyCoverage, unverifiedUrls } from "./coverage.ts";
 import type { CheckedLink } from "./link-target.ts";
 import { awaitAllHeads } from "./proven-heads.ts";
 import { staticHead } from "./static-head.ts";
@@ -29,6 +29,6 @@ export async function checkMirror(
     silent: [],
     mirrors: [lag],
     coverage,
-    findings: bySeverity(findings),
+    findings: bySeverity([...findings, ...unverifiedUrls(coverage, findings)]),
   };
 }

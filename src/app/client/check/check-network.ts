@@ -24,7 +24,7 @@ import {
 } from "../verify/index.ts";
 import type { Certified } from "./certified.ts";
 import { copyFindings } from "./copies.ts";
-import { type Coverage, emptyCoverage } from "./coverage.ts";
+import { type Coverage, emptyCoverage, unverifiedUrls } from "./coverage.ts";
 import { grantFindings } from "./grant-findings.ts";
 import { indexFindings } from "./indices.ts";
 import { linkTarget } from "./link-target.ts";
@@ -112,22 +112,23 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
     state && servers.length > 0 ? contentFindings(state, { hosts, named, coverage }, options) : [],
   ]);
   const silent = named.flatMap(({ name, isWriter, report }) => (isWriter && !report ? name : []));
+  const findings = [
+    ...unprovenFindings(head, hosts),
+    ...silence.replace(hosts.findings),
+    ...(head ? timeFindings(head, hosts) : []),
+    ...lieFindings([...client.lies, ...(state?.client.lies ?? [])]),
+    ...otherUrlFindings(named),
+    ...listed.silent
+      .filter((name) => !silent.includes(name))
+      .map((name) => unreported(name, "its mirrors")),
+    ...deeper.flat(),
+  ];
   return {
     height,
     silent,
     coverage,
     mirrors: silence.mirrors,
-    findings: bySeverity([
-      ...unprovenFindings(head, hosts),
-      ...silence.replace(hosts.findings),
-      ...(head ? timeFindings(head, hosts) : []),
-      ...lieFindings([...client.lies, ...(state?.client.lies ?? [])]),
-      ...otherUrlFindings(named),
-      ...listed.silent
-        .filter((name) => !silent.includes(name))
-        .map((name) => unreported(name, "its mirrors")),
-      ...deeper.flat(),
-    ]),
+    findings: bySeverity([...findings, ...unverifiedUrls(coverage, findings)]),
   };
 }
 
@@ -314,7 +315,7 @@ function lieFindings(lies: MirrorClient["lies"]): readonly HealthFinding[] {
     conclusion(
       "response-invalid",
       `${server} is convicted, or sent a response that does not verify`,
-      "on that host, run: smalti fsck; or stop using it",
+      "correct a proxy in front of that host, or run there: smalti fsck; or stop using it",
       server,
     ),
   );

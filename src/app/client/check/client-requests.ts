@@ -4,12 +4,13 @@ import { sha256 } from "../../../core/crypto/index.ts";
 import type { KeyRule } from "../../../core/mirror/index.ts";
 import { keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
+import { pipTypes } from "./client-headers.ts";
 import { neededLists } from "./index-contents.ts";
 import { type Index, isRpmDirectory, readIndex } from "./index-file.ts";
 import { type IndexSearch, interleaved, shuffled, treeOf } from "./index-search.ts";
 import { containsKey } from "./index-signature.ts";
 import { packumentDifference } from "./packuments.ts";
-import { storedPath, type Target, wholeBytesMax } from "./targets.ts";
+import { type File, storedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What is downloaded for all indices together. */
 const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };
@@ -32,13 +33,30 @@ export interface PageRequest {
 export async function pageTargets(state: Certified, page: PageRequest): Promise<readonly Target[]> {
   const file = await entryAt(state, storedPath(page));
   if (file?.kind !== "file" || file.size > wholeBytesMax / 2) return [];
-  const compare = async (served: Buffer): Promise<string | undefined> => {
-    if (page.kind === "packument") return packumentDifference(state, { ...page, file }, served);
-    return sha256(served) === file.digest ? undefined : "it is not the published page";
-  };
+  const compare = (served: Buffer, type: string): Promise<string | undefined> =>
+    page.kind === "packument"
+      ? packumentDifference(state, { ...page, file }, served)
+      : projectDifference(state, { ...page, file }, { served, type });
   const target = { ...page, file, compare };
   const via = await redirectTo(state, page);
   return via ? [target, { ...target, via }] : [target];
+}
+
+/** pip reads either form of a project's page, and tells them apart by their media type. */
+async function projectDifference(
+  state: Certified,
+  { path, file }: { readonly path: string; readonly file: File },
+  { served, type }: { readonly served: Buffer; readonly type: string },
+): Promise<string | undefined> {
+  const digest = sha256(served);
+  const isHtml = digest === file.digest;
+  const json = isHtml ? undefined : await entryAt(state, `${path}/index.json`);
+  if (!isHtml && !(json?.kind === "file" && json.digest === digest))
+    return "it is not the published page";
+  const usable: readonly string[] = isHtml ? pipTypes.html : pipTypes.json;
+  return usable.some((one) => type.toLowerCase().startsWith(one))
+    ? undefined
+    : `its Content-Type is ${type || "missing"}, and pip needs ${usable.at(-1)}`;
 }
 
 /** Returns the files that apt and dnf request to update from each index, as far as the budget allows. */
@@ -107,10 +125,10 @@ function keyRequests({
 async function redirectTo(
   state: Certified,
   { kind, path }: PageRequest,
-): Promise<{ readonly path: string; readonly agent: string } | undefined> {
+): Promise<string | undefined> {
   const [, base = "", name = ""] = /^(.*?)\/((?:@[^/]+\/)?[^/]+)$/.exec(path) ?? [];
-  const [root, format, agent] =
-    kind === "project" ? [base.replace(/\/simple$/, ""), "python", "pip"] : [base, "npm", "npm"];
+  const [root, format] =
+    kind === "project" ? [base.replace(/\/simple$/, ""), "python"] : [base, "npm"];
   const marker = await entryAt(state, `${root}/${markerDirectory}/${format}`);
-  return marker && { path: `${base}/.or/.get/${name}`, agent: `${agent}/0 (smalti)` };
+  return marker && `${base}/.or/.get/${name}`;
 }

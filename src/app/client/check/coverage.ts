@@ -1,3 +1,5 @@
+import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
+
 /** What a check has verified. Its verdict claims nothing else. The probes add to it while they run. */
 export interface Coverage {
   /** Bound: the URLs that are checked. */
@@ -19,20 +21,12 @@ export interface DownloadCount {
 
 /**
  * `changed`: by an update during the check. `behind`: the host lacks the height. `withheld`: by its operator.
- * `pages`: a static mirror need not serve those of npm and pip. `generated`: it lacks what hosts generate.
+ * `generated`: a static mirror lacks what hosts generate.
  * `partial`: only the beginning was read. `retried`: the first attempt failed. `redirected`: to another server.
  * `late`: the earlier downloads used up the time.
  */
 export type SkipReason =
-  | "changed"
-  | "behind"
-  | "withheld"
-  | "pages"
-  | "generated"
-  | "partial"
-  | "retried"
-  | "redirected"
-  | "late";
+  "changed" | "behind" | "withheld" | "generated" | "partial" | "retried" | "redirected" | "late";
 
 /** Returns the coverage of a check that has not begun. */
 export const emptyCoverage = (): Coverage => ({ downloads: [], indices: [], unexported: [] });
@@ -47,4 +41,18 @@ export function countDownloads({ downloads }: Coverage, url: string): DownloadCo
 /** Counts targets that have no result. */
 export function skip({ skipped }: DownloadCount, reason: SkipReason, targets = 1): void {
   skipped[reason] = (skipped[reason] ?? 0) + targets;
+}
+
+/** A URL from which nothing was verified is not known to work. `findings` may say more about it. */
+export function unverifiedUrls(
+  { downloads }: Coverage,
+  findings: readonly HealthFinding[],
+): readonly HealthFinding[] {
+  const isExplained = (url: string): boolean =>
+    findings.some(({ severity, why }) => severity !== "note" && why.includes(url));
+  return downloads.flatMap(({ url, verified, skipped: { behind, changed, withheld } }) =>
+    verified === 0 && (behind || changed || withheld) && !isExplained(url)
+      ? conclusion("not-probed", `no download from ${url} was verified`, "check it again")
+      : [],
+  );
 }

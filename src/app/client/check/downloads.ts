@@ -2,6 +2,7 @@
 
 import { unescape as decodePercent } from "node:querystring";
 import { setTimeout as sleep } from "node:timers/promises";
+import { gunzipSync } from "node:zlib";
 import {
   codeOf,
   encodePath,
@@ -17,6 +18,7 @@ import { conclusion, oneLine } from "../../shared/health/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
+import { headersFor } from "./client-headers.ts";
 import { requestedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 type FileTarget = Extract<Target, { readonly kind: "file" | "deleted" }>;
@@ -58,7 +60,6 @@ export interface Source {
 const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
 /** Any other response must be complete within this time, milliseconds. */
 export const otherBudgetMs = 15_000;
-const npmAccepts = "application/vnd.npm.install-v1+json; q=1.0, application/json; q=0.8";
 /** A host may be switching to a new height, or repairing a file. */
 export const retryMs = 1500;
 
@@ -114,19 +115,27 @@ async function withRetries(request: () => Promise<Download>): Promise<Download> 
   }
 }
 
-/** Requests the newest state as a verifying client does. The host has reported `height` before. */
+/** Requests the newest state and an earlier one, as a verifying client does. The host has reported `height` before. */
 export async function downloadHead({ url, height }: Source): Promise<Failure | undefined> {
   const bytesMax = limits.proofBytesMax;
-  const request = async (): Promise<Failure | undefined> => {
-    const response = await getAsUser(url + headEndpoint.url({}), {
+  const get = (query: { readonly height?: number }): Promise<UserResponse> =>
+    getAsUser(url + headEndpoint.url(query), {
       bytesMax,
       keptBytes: bytesMax,
       budgetMs: otherBudgetMs,
     });
-    if (response.status !== 200) return statusFailure(response);
-    const served = parseJsonObject(response.start.toString())?.["height"];
-    return typeof served === "number" && served < height
-      ? { kind: "stale", detail: `it is of height ${served}, not ${height}` }
+  const heightOf = ({ status, start }: UserResponse): number => {
+    const served = status === 200 ? parseJsonObject(start.toString())?.["height"] : undefined;
+    return typeof served === "number" ? served : Number.NaN;
+  };
+  const request = async (): Promise<Failure | undefined> => {
+    const newest = await get({});
+    if (newest.status !== 200) return statusFailure(newest);
+    if (heightOf(newest) < height)
+      return { kind: "stale", detail: `it is of height ${heightOf(newest)}, not ${height}` };
+    // The host may have dropped that height.
+    return height > 1 && heightOf(await get({ height: height - 1 })) >= height
+      ? { kind: "altered", detail: "the query of a request has no effect" }
       : undefined;
   };
   const once = async (): Promise<Download> => ({
@@ -184,10 +193,7 @@ function requestFor(target: Target): Parameters<typeof getAsUser>[1] {
   const isFile = target.kind === "file" || target.kind === "deleted";
   const bytesMax = Math.min(isFile ? target.file.size : Infinity, wholeBytesMax);
   const isLarge = bytesMax > limits.packedBlobBytesMax && target.kind === "file";
-  const headers = {
-    ...("via" in target && { "user-agent": target.via.agent }),
-    ...(target.kind === "packument" && { accept: npmAccepts }),
-  };
+  const headers = headersFor(target);
   return { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, headers, ...(isLarge && large) };
 }
 
@@ -205,9 +211,8 @@ async function judgeResponse(
     case "absent":
       return judgeAbsence(response);
     case "project":
-      return (await judgePage(response, target)) ?? judgeBase(response);
     case "packument":
-      return (await judgePage(response, target)) ?? judgeTarballUrl(response, source, target);
+      return judgePage(response, source, target);
     default:
       return unreachable(target);
   }
@@ -224,12 +229,25 @@ const judgeStatus = (response: UserResponse): Failure | undefined =>
 
 async function judgePage(
   response: UserResponse,
-  { compare }: PageTarget,
+  source: Source,
+  target: PageTarget,
 ): Promise<Failure | undefined> {
   if (response.status !== 200) return statusFailure(response);
   if (response.digest === undefined) return { kind: "slow", detail: "it arrives too slowly" };
-  const difference = await compare(response.start);
-  return difference === undefined ? undefined : { kind: "stale", detail: oneLine(difference, 250) };
+  const page = decode(response);
+  if (page === undefined) return { kind: "altered", detail: "its Content-Encoding is wrong" };
+  const difference = await target.compare(page, response.headers["content-type"] ?? "");
+  if (difference !== undefined) return { kind: "stale", detail: oneLine(difference, 250) };
+  return target.kind === "project" ? judgeBase(response) : judgeTarballUrl(page, source, target);
+}
+
+function decode({ headers, start }: UserResponse): Buffer | undefined {
+  try {
+    const isCompressed = /gzip/i.test(headers["content-encoding"] ?? "");
+    return isCompressed ? gunzipSync(start, { maxOutputLength: wholeBytesMax }) : start;
+  } catch {
+    return undefined;
+  }
 }
 
 /** pip resolves the relative links of a page against its final URL. */
@@ -303,13 +321,12 @@ function hasWrongChunk(start: Buffer, chunks: Uint8Array = new Uint8Array(0)): b
 
 /** Requests a tarball at the address that a page for npm names. */
 async function judgeTarballUrl(
-  page: UserResponse,
+  page: Buffer,
   { url }: Source,
   { path }: PageTarget,
 ): Promise<Failure | undefined> {
-  const { versions } = parseLeniently(page.start.toString());
-  if (versions === undefined && !page.start.toString("latin1", 0, 1).startsWith("{"))
-    return otherPage;
+  const { versions } = parseLeniently(page.toString());
+  if (versions === undefined && !page.toString("latin1", 0, 1).startsWith("{")) return otherPage;
   const [manifest] = Object.values(Object(versions));
   const tarball: unknown = Object(Object(manifest).dist).tarball;
   if (typeof tarball === "string" && !URL.canParse(tarball))
@@ -318,20 +335,27 @@ async function judgeTarballUrl(
   const plain = typeof tarball === "string" ? decodePercent(tarball) : "";
   if (typeof tarball !== "string" || !plain.includes(`/${path}/-/`)) return undefined;
   const base = plain.slice(0, plain.lastIndexOf(`/${path}/-/`));
-  const isUsable = base === decodePercent(url) || (await isOtherAddress(base, url, tarball));
-  return isUsable
-    ? undefined
-    : { kind: "address", detail: `it sends npm to ${oneLine(base, 200)}` };
+  return base === decodePercent(url) ? undefined : judgeOtherAddress(base, url, tarball);
 }
 
-/** Whether the users of `url` can download a tarball from another base URL too. */
-async function isOtherAddress(base: string, url: string, tarball: string): Promise<boolean> {
+/** Judges whether the users of `url` can download a tarball from another base URL. */
+async function judgeOtherAddress(
+  base: string,
+  url: string,
+  tarball: string,
+): Promise<Failure | undefined> {
+  const detail = `it sends npm to ${oneLine(base, 200)}`;
   const [other, own] = [URL.parse(base), new URL(url)];
-  if (other === null || (own.protocol === "https:" && other.protocol !== "https:")) return false;
-  const isOtherHost = other.hostname !== own.hostname;
+  if (other === null || (own.protocol === "https:" && other.protocol !== "https:"))
+    return { kind: "address", detail };
   const response = await getAsUser(tarball, { bytesMax: 0, chosenBy: url }).catch(() => undefined);
-  // A host names its public URL also to those who reach it on its own port, and this machine may not reach that one.
-  return response?.status === 200 || (isOtherHost && /^(localhost|127\.|\[::1)/.test(own.hostname));
+  if (response?.status === 200) return undefined;
+  // A host names its public URL also to those who reach it on its own port.
+  const isOnOwnPort =
+    other.hostname !== own.hostname && /^(localhost|127\.|\[::1)/.test(own.hostname);
+  return response === undefined && isOnOwnPort
+    ? { kind: "unfollowed", detail: `${detail}, which was not reached from here` }
+    : { kind: "address", detail };
 }
 
 /** Returns the finding for a failure that does not show whether users can download. */

@@ -18,7 +18,7 @@ import {
 } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
 import { type Certified, entryAt } from "./certified.ts";
-import { type Coverage, countDownloads, type SkipReason } from "./coverage.ts";
+import { type Coverage, countDownloads, type SkipReason, skip } from "./coverage.ts";
 import { isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
 import { shuffled } from "./index-search.ts";
 import { indexFindings } from "./indices.ts";
@@ -28,7 +28,7 @@ import type { ProvenState } from "./proven-heads.ts";
 import { downloadSample, type FailedTarget } from "./sample.ts";
 import { type StaticMirror, staticHead } from "./static-head.ts";
 import { survey } from "./survey.ts";
-import { isCurrent, type Target } from "./targets.ts";
+import { isCurrent, isGenerated, type Target } from "./targets.ts";
 
 /** Explains a URL at which neither a host nor a static mirror responds, if more is known than that. */
 export async function explainUnknownUrl(
@@ -121,13 +121,11 @@ async function contentFindings(probe: Probe): Promise<readonly HealthFinding[]> 
 
 async function downloadFindings(
   { mirror: { url, head }, own, newest, code, coverage }: Probe,
-  targets: readonly Target[],
+  all: readonly Target[],
 ): Promise<readonly HealthFinding[]> {
   let unsettled: Target | undefined;
-  const excuse = async (failed: FailedTarget): Promise<SkipReason | undefined> => {
-    const { target, failure } = failed;
-    const reason = notExported(failed);
-    if (reason !== undefined || !mayFollowFromUpdate(failure, head.height)) return reason;
+  const excuse = async ({ target, failure }: FailedTarget): Promise<SkipReason | undefined> => {
+    if (!mayFollowFromUpdate(failure, head.height)) return undefined;
     const now = (await staticHead(newest.trust, url))?.head ?? head;
     const isReplaced =
       now.height > head.height && !(await isCurrent({ client: own.client, head: now }, target));
@@ -137,6 +135,9 @@ async function downloadFindings(
     return "changed";
   };
   const count = countDownloads(coverage, url);
+  const generated = all.filter(isGenerated).length;
+  if (generated > 0) skip(count, "generated", generated);
+  const targets = all.filter((target) => !isGenerated(target));
   const failed = await downloadSample(count, { targets, height: head.height, excuse });
   return [
     ...(failed ? [downloadFinding(url, failed, code)] : []),
@@ -190,14 +191,6 @@ async function noteUnexported(
   if (trees.length > 0) unexported.push({ url, trees });
 }
 
-/** An exporter writes pages for npm only with `--external`, and a web server need not serve `index.html`. */
-function notExported({ target, failure }: FailedTarget): SkipReason | undefined {
-  if ("via" in target) return "generated";
-  if (failure.kind !== "status") return undefined;
-  if (target.kind === "key") return "generated";
-  return target.kind === "packument" || target.kind === "project" ? "pages" : undefined;
-}
-
 /** A copy is not atomic, so nothing is known about a mirror whose files differ from the state that it proves. */
 const unsettledFinding = (url: string, { path }: Target): HealthFinding =>
   conclusion(
@@ -225,7 +218,7 @@ function downloadFinding(
   return conclusion(
     isOutage(failure) ? code : "url-faulty",
     why,
-    staticCure(failure, { isForNpm: kind === "packument" }),
+    staticCure(failure, { isPage: kind === "packument" || kind === "project" }),
     url,
   );
 }

@@ -27,10 +27,10 @@ export type Target =
       readonly path: string;
       /** The `index.html` or `index.json` in that directory. */
       readonly file: File;
-      /** Another path that hosts redirect to the page, for clients with this `User-Agent`. */
-      readonly via?: { readonly path: string; readonly agent: string };
-      /** Returns how a served page differs from that file. */
-      readonly compare: (served: Buffer) => Promise<string | undefined>;
+      /** Another path that hosts redirect to the page. */
+      readonly via?: string;
+      /** Returns why the client cannot use a served page of that media type. */
+      readonly compare: (served: Buffer, type: string) => Promise<string | undefined>;
     };
 
 /** Larger files are not read to their end, bytes. */
@@ -41,7 +41,7 @@ export const isGenerated = (target: Target): boolean => target.kind === "key" ||
 
 /** Returns the path that is requested. */
 export const requestedPath = (target: Target): string =>
-  ("via" in target && target.via?.path) || target.path;
+  ("via" in target && target.via) || target.path;
 
 /** Returns the path of the file that is served for a request. */
 export function storedPath({ kind, path }: Pick<Target, "kind" | "path">): string {

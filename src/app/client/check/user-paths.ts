@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { limits } from "../../../core/base/index.ts";
 import { call, hostHealthEndpoint } from "../../shared/api/index.ts";
 import type { HealthFinding, LocalHost, SelfReport } from "../../shared/health/index.ts";
@@ -17,6 +18,7 @@ import {
   isOutage,
   isWithheld,
   mayFollowFromUpdate,
+  retryMs,
   type Source,
   unfollowedFinding,
 } from "./downloads.ts";
@@ -97,13 +99,19 @@ async function compare(
   return explain(host, { target, failure, direct, isDirect: url === host.url });
 }
 
+/** A host that is behind gets the time to fetch an update. */
+async function reachesHeight({ url, report, local }: PublicHost, height: number): Promise<boolean> {
+  // A cache may have kept the status too.
+  const ask = async (): Promise<boolean> =>
+    ((await reportAt(local?.ownUrl ?? url, report.nodeKey)) ?? report).height >= height;
+  return report.height >= height || (await ask()) || sleep(retryMs).then(ask);
+}
+
 /** Downloads the targets of a height through a host's URL. Returns the worst failure. */
 export async function tryUserPaths(host: PublicHost, plan: Plan): Promise<BrokenPath | undefined> {
   const { height } = plan;
-  // A cache may have kept the status too.
-  const own = host.local && (await reportAt(host.local.ownUrl, host.report.nodeKey));
   const count = countDownloads(plan.coverage, host.url);
-  if ((own ?? host.report).height < height) return void skip(count, "behind", plan.targets.length);
+  if (!(await reachesHeight(host, height))) return void skip(count, "behind", plan.targets.length);
   // Releases that do not report their port generate no keys or redirects either.
   const isOld = host.report.health?.port === undefined;
   const targets = plan.targets.filter((target) => !(isOld && isGenerated(target)));
