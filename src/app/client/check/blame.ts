@@ -104,6 +104,15 @@ const pageCure =
 const accessCure =
   "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules and its filters for User-Agent";
 
+const webServerCuresByDetail: Cures = [
+  [/^its Content-Type/, typeCure],
+  [
+    /must get 404$/,
+    "let the web server respond with 404 for missing files (S3: allow everyone to list the bucket); or publish an InRelease",
+  ],
+  [/^HTTP (429|503)/, "raise the rate limits of the web server, and see its error log"],
+];
+
 /** The cure for a failure of a web server with an exported copy. */
 export function staticCure(failure: Failure, { isPage }: { readonly isPage: boolean }): string {
   return withIntermittentCure(failure, cureOfWebServer(failure, { isPage }));
@@ -116,13 +125,10 @@ function cureOfWebServer(
   if (kind === "intermittent") return intermittentCure;
   const ofRedirect = kind === "address" ? redirectCure(detail) : undefined;
   if (ofRedirect !== undefined) return ofRedirect;
-  if (detail.startsWith("its Content-Type")) return typeCure;
-  if (detail.endsWith("must get 404"))
-    return "let the web server respond with 404 for missing files (S3: allow everyone to list the bucket); or publish an InRelease";
+  const known = webServerCuresByDetail.find(([pattern]) => pattern.test(detail));
+  if (known !== undefined) return known[1];
   // A web server may refuse a directory without an index page, too.
   if (/^HTTP 40[13]/.test(detail)) return isPage ? `${pageCure}; or ${accessCure}` : accessCure;
-  if (/^HTTP (429|503)/.test(detail))
-    return "raise the rate limits of the web server, and see its error log";
   if (kind === "transfer") return "see the error log of the web server";
   if (kind === "slow") return "raise the bandwidth limit of the web server";
   if (kind === "address" || isPage)
