@@ -7,7 +7,7 @@ import { linesOf, type Stanza } from "../../shared/import/index.ts";
 import { unpack } from "../../shared/packages/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
-import { type Fault, type Index, readFile, rewriteCure } from "./index-file.ts";
+import { directoriesAbove, type Fault, type Index, readFile, rewriteCure } from "./index-file.ts";
 
 /** Bounds on the listed files that are looked up, and on the part of a list of packages that is read. */
 const max = { lists: 4096, packages: 50, textBytes: 8e6 };
@@ -101,7 +101,7 @@ export async function* contentFaults(state: Certified, index: Index): AsyncGener
   );
   const present = found.filter(isPresent);
   // apt needs each list in only one of its compressions.
-  const stems = new Set(present.map(stemOf));
+  const stems = new Set(release ? present.map(stemOf) : []);
   const wanted = found.filter(
     (one) => isPresent(one) || one.presence === "different" || !stems.has(stemOf(one)),
   );
@@ -131,14 +131,18 @@ function aptLists(release: Stanza): readonly Listed[] {
   return (strong.length > 0 ? strong : linesOf(release, "SHA512")).flatMap((line) => {
     const [digest = "", size, name = ""] = line.split(/\s+/);
     if (/(^|\/)(In)?Release$|\.diff\//.test(name)) return [];
-    const isNeeded = /(^|\/)(Packages|Sources|Translation-en)(\.\w+)?$/.test(name);
+    const isNeeded =
+      /(^|\/)(Packages|Sources|Translation-en|Commands-\w+|Components-\w+\.yml)(\.\w+)?$/.test(
+        name,
+      );
     return { name, size, sha256: digest.length === 64 ? digest : undefined, isNeeded };
   });
 }
 
+/** Which files dnf downloads depends on its build, so only those that none needs are optional. */
 function rpmLists(text: string): readonly Listed[] {
   return text.split(/<data\s/).flatMap((part) => {
-    const isNeeded = /^type="(primary|filelists|updateinfo|modules|group)"/.test(part);
+    const isNeeded = !/^type="(other|other_zck|\w+_db)"/.test(part);
     return rpmEntry(part, /<size>(\d+)</.exec(part)?.[1]).map((one) => ({ ...one, isNeeded }));
   });
 }
@@ -177,7 +181,10 @@ function* mismatches(
   { isTotal }: { readonly isTotal: boolean },
 ): Generator<Fault> {
   const next = rewriteCure(index);
-  const isOwn = index.rule !== undefined || index.keys.length > 0 || index.signed === undefined;
+  const isOwn =
+    index.rule !== undefined ||
+    index.keys.some(({ isAbove }) => !isAbove) ||
+    index.signed === undefined;
   const absence = ({ path, isNeeded }: Found): Fault => {
     const why = `it lists ${path}, which is not published`;
     if (index.isManaged || (isNeeded && isTotal)) return { level: "refused", why, next };
@@ -239,8 +246,7 @@ function* unpackedFaults(list: ListText, lists: readonly Listed[], index: Index)
 
 /** The names in a flat repository are relative to the URL in the user's source, which may be any directory above it. */
 function basesOf({ root, directory }: Index): readonly string[] {
-  if (root !== directory) return [root];
-  return root.split("/").map((_, i, names) => names.slice(0, names.length - i).join("/"));
+  return root === directory ? [root, ...directoriesAbove(root)] : [root];
 }
 
 async function* packageFaults(state: Certified, index: Index, text: string): AsyncGenerator<Fault> {

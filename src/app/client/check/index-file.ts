@@ -25,7 +25,7 @@ export interface Index {
   readonly isManaged: boolean;
   /** The rule by which the writers sign it. */
   readonly rule: KeyRule | undefined;
-  /** The keys that are published beside it. For a repository of another tool, they are guessed from their names. */
+  /** The keys that are published beside it. For a repository of another tool, they are guessed from their names, also above it. */
   readonly keys: readonly KeyFile[];
 }
 
@@ -39,12 +39,17 @@ export interface SignedIndex {
 export interface KeyFile {
   readonly path: string;
   readonly bytes: Buffer;
+  /** Whether it lies above the repository, and so may belong to another one. */
+  readonly isAbove: boolean;
 }
 
 /** A probe that has not passed. */
 export interface Fault {
-  /** `doubtful`: only some users are affected, or it rests on a guess. `unverified`: nothing is known. */
-  readonly level: "refused" | "doubtful" | "unverified";
+  /**
+   * `doubtful`: only some users are affected, or it rests on a guess. `unverified`: nothing is known.
+   * `unsigned`: it works with the default settings.
+   */
+  readonly level: "refused" | "doubtful" | "unverified" | "unsigned";
   readonly why: string;
   readonly next: string;
 }
@@ -125,6 +130,7 @@ async function readKeys(
   { root, directory, rule, isManaged }: Pick<Index, "root" | "directory" | "rule" | "isManaged">,
 ): Promise<readonly KeyFile[]> {
   const places = [...new Set([directory, root])];
+  const above = directoriesAbove(root);
   const guess = async (place: string): Promise<readonly string[]> => {
     const names = new Set((await listAt(state, place)).map(({ name }) => name));
     // A detached signature lies beside its file.
@@ -138,12 +144,21 @@ async function readKeys(
         ...places.map((place) => `${place}/${keyFileName}`),
         ...(rule ? [] : [`${root}/${gpgKeyPath}`]),
       ]
-    : (await Promise.all(places.map(guess))).flat().slice(0, max.candidates);
+    : (await Promise.all([...places, ...above].map(guess))).flat().slice(0, max.candidates);
   const files = await Promise.all(paths.map((path) => readFile(state, path, max.keyBytes)));
   return files
-    .flatMap((bytes, i) => (bytes ? { path: paths[i] ?? "", bytes } : []))
+    .flatMap((bytes, i) => {
+      const path = paths[i] ?? "";
+      return bytes ? { path, bytes, isAbove: !path.startsWith(`${root}/`) } : [];
+    })
     .filter(({ bytes }) => isManaged || !isSignature(bytes))
     .slice(0, max.keys);
+}
+
+/** Returns the directories that contain a path, the nearest first. */
+export function directoriesAbove(path: string): readonly string[] {
+  const names = path.split("/");
+  return names.slice(1).map((_, i) => names.slice(0, -1 - i).join("/"));
 }
 
 const isSignature = (bytes: Buffer): boolean =>

@@ -69,14 +69,24 @@ export async function signatureFault(index: Index): Promise<Fault | undefined> {
       next: `sign with gpg --clearsign, or gpg --armor --detach-sign, and leave its output unchanged; ${signAgain(index)}`,
     };
   const signer = rule && isSignedByWriters(signed, rule) ? rule : undefined;
-  if (keys.length === 0) return signer ? undefined : keylessFault(index);
-  const faults: (Omit<Fault, "level"> | undefined)[] = [];
-  for (const key of keys)
-    faults.push(
-      armourFault(key, index) ??
-        (await (signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index))),
-    );
+  const faults: (Fault | undefined)[] = [];
+  for (const key of keys) {
+    const fault = await keyFault(signed, key, { index, signer });
+    if (!(key.isAbove && fault?.level === "doubtful")) faults.push(fault);
+  }
+  if (faults.length === 0) return signer ? undefined : keylessFault(index);
   return faultOfKeys(faults, isManaged);
+}
+
+async function keyFault(
+  signed: SignedIndex,
+  key: KeyFile,
+  { index, signer }: { readonly index: Index; readonly signer: KeyRule | undefined },
+): Promise<Fault | undefined> {
+  return (
+    armourFault(key, index) ??
+    (signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index))
+  );
 }
 
 /** apt parses a signature file before it runs gpgv, and is stricter than that. */
@@ -92,26 +102,25 @@ function formFault({ signature, text }: SignedIndex): string | undefined {
 
 /** Every key file of a managed repository must work. Elsewhere, some may be keys for something else. */
 function faultOfKeys(
-  faults: readonly (Omit<Fault, "level"> | undefined)[],
+  faults: readonly (Fault | undefined)[],
   isManaged: boolean,
 ): Fault | undefined {
   const fault = faults.find(Boolean);
   if (fault === undefined) return undefined;
   if (isManaged) return { ...fault, level: "refused" };
-  return faults.every(Boolean) ? { ...fault, level: "doubtful" } : undefined;
+  if (!faults.every(Boolean)) return undefined;
+  return faults.find((one) => one?.level === "refused") ?? fault;
 }
 
 /** gpgv reads both forms of a key. dnf reads only the armoured one, and so does apt in a file named `*.asc`. */
-function armourFault(
-  { path, bytes }: KeyFile,
-  { release }: Index,
-): Omit<Fault, "level"> | undefined {
+function armourFault({ path, bytes }: KeyFile, { release }: Index): Fault | undefined {
   const header = release
     ? /^-----BEGIN PGP PUBLIC KEY BLOCK-----\n/m
     : /BEGIN PGP PUBLIC KEY BLOCK/;
   if ((release && !path.endsWith(".asc")) || header.test(bytes.toString("latin1")))
     return undefined;
   return {
+    level: "doubtful",
     why: `${path} is no public key in ASCII armour${release ? " with Unix line ends" : ""}`,
     next: `publish the output of gpg --armor --export KEY as ${plain(path)}`,
   };
@@ -126,7 +135,7 @@ function keylessFault({ rule, root }: Index): Fault {
       }
     : {
         level: "unverified",
-        why: "no key is published beside it, so its signature was not verified",
+        why: "its key is not published beside it, so its signature was not verified",
         next: `to have it verified, publish the key as ${plain(root)}/key.asc`,
       };
 }
@@ -135,11 +144,12 @@ async function writersKeyFault(
   signed: SignedIndex,
   { path, bytes }: KeyFile,
   signer: KeyRule,
-): Promise<Omit<Fault, "level"> | undefined> {
+): Promise<Fault | undefined> {
   if (containsKey(bytes, signer)) return undefined;
   if (signer.rule.keepsSignatures && (await whyGpgvRefuses(signed, bytes)) === undefined)
     return undefined;
   return {
+    level: "doubtful",
     why: `the key ${signer.name} has signed it, but ${path} has another key`,
     next: `save the output of smalti key show ${signer.name}, publish it as ${plain(path)}, and tell the users; or sign with the earlier key again: smalti key sign --help`,
   };
@@ -149,10 +159,12 @@ async function ownKeyFault(
   signed: SignedIndex,
   { path, bytes }: KeyFile,
   index: Index,
-): Promise<Omit<Fault, "level"> | undefined> {
+): Promise<Fault | undefined> {
   const why = await whyGpgvRefuses(signed, bytes);
   if (why === undefined) return undefined;
   return {
+    // These show that it is the key of the signature.
+    level: /does not match|has expired|distrusts/.test(why) ? "refused" : "doubtful",
     why: `the key ${path} does not verify it: ${why}`,
     next: `if the key has expired, extend it; if the hash is weak, let gpg sign with SHA-256; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
   };
@@ -161,8 +173,8 @@ async function ownKeyFault(
 function unsignedFault({ root, rule, release, isManaged }: Index): Fault {
   if (!release && !isManaged && !rule)
     return {
-      level: "unverified",
-      why: "it is not signed, so it fails with repo_gpgcheck=1",
+      level: "unsigned",
+      why: "it is not signed, so it fails only with repo_gpgcheck=1",
       next: "if its users set that, sign it: gpg --detach-sign --armor repomd.xml",
     };
   const patterns = signedPatterns(plain(root)).map(shellQuote).join(" ");

@@ -49,6 +49,7 @@ const levels = {
   refused: { code: "index-refused", verb: "refuses" },
   doubtful: { code: "index-doubtful", verb: "may refuse" },
   unverified: { code: "index-unverified", verb: "may or may not accept" },
+  unsigned: { code: "index-unsigned", verb: "accepts" },
 } as const;
 
 /** Reports the indices that their users' tools refuse. Suites with the same cure get one finding. */
@@ -85,7 +86,7 @@ const verifiedFile = ({ directory, path, signed }: Index): string =>
 
 const unsearchedFinding = (trees: readonly string[]): HealthFinding =>
   conclusion(
-    "index-unverified",
+    "indices-sampled",
     `these trees have too many directories or indices to check them all: ${oneLine(trees.join(", "), 200)}`,
     "each run chooses others; or try their repositories with apt or dnf",
   );
