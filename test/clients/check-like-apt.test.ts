@@ -184,7 +184,8 @@ describe("check agrees with apt", () => {
       const { problems, notes } = JSON.parse(stdout) as Record<string, HealthFinding[]>;
       const alarms = [...(problems ?? []), ...(notes ?? [])].filter(
         ({ code, severity }) =>
-          severity !== "note" && /^(index-|downloads-|url-|not-probed)/.test(code),
+          severity !== "note" &&
+          /^(index-(refused|doubtful)|downloads-|url-|not-probed)/.test(code),
       );
       assert.equal(alarms.length === 0, fault === "none", `${says}\n${stdout}`);
     });

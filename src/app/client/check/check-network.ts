@@ -25,6 +25,7 @@ import {
 import type { Certified } from "./certified.ts";
 import { copyFindings } from "./copies.ts";
 import { type Coverage, emptyCoverage, unverifiedUrls } from "./coverage.ts";
+import { forkedReaders } from "./forks.ts";
 import { grantFindings } from "./grant-findings.ts";
 import { indexFindings } from "./indices.ts";
 import { linkTarget } from "./link-target.ts";
@@ -108,6 +109,7 @@ export async function checkNetwork(options: CheckOptions): Promise<NetworkReport
           coded("checkpoint-uncertified", await checkpointFindings(network)),
         ),
     probed("the heights of readers", () => lostHeights(trust, hosts)),
+    forkedReaders(trust, hosts),
     uploadFindings(network, servers),
     state && servers.length > 0 ? contentFindings(state, { hosts, named, coverage }, options) : [],
   ]);

@@ -47,9 +47,9 @@ export interface KeyFile {
 export interface Fault {
   /**
    * `doubtful`: only some users are affected, or it rests on a guess. `unverified`: nothing is known.
-   * `unsigned`: it works with the default settings.
+   * `unusual`: it works with the default settings.
    */
-  readonly level: "refused" | "doubtful" | "unverified" | "unsigned";
+  readonly level: "refused" | "doubtful" | "unverified" | "unusual";
   readonly why: string;
   readonly next: string;
 }

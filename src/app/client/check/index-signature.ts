@@ -173,7 +173,7 @@ async function ownKeyFault(
 function unsignedFault({ root, rule, release, isManaged }: Index): Fault {
   if (!release && !isManaged && !rule)
     return {
-      level: "unsigned",
+      level: "unusual",
       why: "it is not signed, so it fails only with repo_gpgcheck=1",
       next: "if its users set that, sign it: gpg --detach-sign --armor repomd.xml",
     };

@@ -49,7 +49,7 @@ const levels = {
   refused: { code: "index-refused", verb: "refuses" },
   doubtful: { code: "index-doubtful", verb: "may refuse" },
   unverified: { code: "index-unverified", verb: "may or may not accept" },
-  unsigned: { code: "index-unsigned", verb: "accepts" },
+  unusual: { code: "index-unusual", verb: "accepts" },
 } as const;
 
 /** Reports the indices that their users' tools refuse. Suites with the same cure get one finding. */
@@ -169,6 +169,6 @@ function nameFault({ release, directory, ...index }: Index): Fault | undefined {
     why: `it names the suite ${names.join(" or ")}, not ${suite}`,
     next: `make ${plain(directory)} a link to the suite that it copies; or ${rewriteCure({ ...index, release, directory })}`,
     // Nested suites mostly have other names, for which apt only warns.
-    level: suite.includes("/") ? "unverified" : "doubtful",
+    level: suite.includes("/") ? "unusual" : "doubtful",
   };
 }

@@ -20,6 +20,7 @@ import { laggingCure, staticCure } from "./blame.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { type Coverage, countDownloads, type SkipReason, skip } from "./coverage.ts";
 import { isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
+import { forkFindings } from "./forks.ts";
 import { shuffled } from "./index-search.ts";
 import { indexFindings } from "./indices.ts";
 import { linkTarget } from "./link-target.ts";
@@ -90,6 +91,7 @@ export async function checkStaticMirror(
   const probe: Probe = { mirror, own, newest, tree, code, names, coverage };
   const findings = [
     ...lagFindings(lag, code),
+    ...(await forkFindings(newest.trust, mirror, newest.responders)),
     ...(newest.responders.length > 0 ? [] : [unknownLag(url)]),
     ...(await probed(url, () =>
       contentFindings(probe).catch((error: unknown) => {

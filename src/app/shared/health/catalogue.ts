@@ -59,7 +59,8 @@ const writeCures = [
   [/EIO|ESTALE/, "on that host, check the disk or the network mount (see: dmesg), and restart it"],
   [/E[MN]FILE/, descriptorCure],
 ] as const;
-const backUp = "back up config/ of that host, and record it there: touch config/backed-up";
+const backUp =
+  "back up config/ of that host, or its whole home if it is the only writer; then record that there: touch config/backed-up";
 
 /** What a host can report about itself. The cure is never the host's own text. */
 const symptomKinds = {
@@ -157,6 +158,7 @@ const conclusionKinds = {
   "publishing-halted": ["problem", "confirmed"],
   "height-unserved": ["problem", "confirmed"],
   "heights-lost": ["problem", "verified"],
+  "history-forked": ["problem", "verified"],
   "state-unproven": ["problem", "verified"],
   "checkpoint-uncertified": ["problem", "confirmed"],
   "content-at-risk": ["problem", "confirmed"],
@@ -195,7 +197,7 @@ const conclusionKinds = {
   "not-probed": ["unknown", "verified"],
   "lag-unknown": ["unknown", "verified"],
   "index-unverified": ["unknown", "verified"],
-  "index-unsigned": ["note", "verified"],
+  "index-unusual": ["note", "verified"],
   "indices-sampled": ["note", "verified"],
   "mirror-copying": ["note", "verified"],
   "grant-ending": ["note", "verified"],
