@@ -39,6 +39,7 @@ const faults = [
   "other list",
   "only packed",
   "old packed",
+  "dotted names",
   "no translation",
   "other translation",
   "no package",
@@ -113,11 +114,12 @@ describe("check agrees with apt", () => {
       lines.push(
         ` ${sha(hash, Buffer.from(packages))} ${packages.length} ${layout.lists}Packages\n`,
       );
+    const listed = lines.join("").replace(/(?<= )\S+$/gm, fault === "dotted names" ? "./$&" : "$&");
     const date = fault === "dated ahead" ? "" : "Date: Sat, 01 Jan 2000 00:00:00 UTC\n";
     const head = `Suite: s\nArchitectures: amd64\nComponents: main\n${date}${dates[fault] ?? ""}`;
     if (fault === "no index") return;
     const release = join(index, "Release");
-    await put(release, `${head}${hash.toUpperCase()}:\n${lines.join("")}`);
+    await put(release, `${head}${hash.toUpperCase()}:\n${listed}`);
     const form = isInline
       ? ["--clearsign", "-o", join(index, "InRelease")]
       : [fault === "binary signature" ? "-b" : "-ba", "-o", `${release}.gpg`];

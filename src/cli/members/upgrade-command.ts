@@ -293,8 +293,8 @@ function refuseUnready(
     ...(writers.some(({ support }) => support === undefined) ? [install] : []),
     ...(hasConflicts ? [addressRemedy(trust)] : []),
     ready >= quorum
-      ? "--force upgrades without them, and they count as failed writers until they are repaired"
-      : `even --force needs ${quorum} ready writers`,
+      ? "or upgrade without them, so that they count as failed writers until they are repaired: smalti epoch upgrade --force"
+      : `even a forced upgrade needs ${quorum} ready writers`,
   ];
   throw new CodedError(
     "UPGRADE_NOT_READY",

@@ -559,6 +559,44 @@ describe("check follows the paths of users", () => {
       assert.equal(code, 7);
     });
 
+  const packument = (dist: object): string =>
+    JSON.stringify({ "dist-tags": { latest: "1.0.0" }, versions: { "1.0.0": { dist } } });
+  for (const [name, files, expected] of [
+    [
+      "pip has another hash",
+      { "simple/p/index.html": `<a href="../../p.whl#sha256=${"0".repeat(64)}">`, "p.whl": "x" },
+      /index-refused: pip refuses .*own\/p.whl, which has other content/,
+    ],
+    [
+      "pip has a link from the root of the server",
+      { "simple/p/index.html": '<a href="/p.whl">', "p.whl": "x" },
+      /index-doubtful: pip .* it lists p.whl, which is not published/,
+    ],
+    [
+      "npm has another hash",
+      {
+        "p/index.json": packument({ tarball: "http://a.example/p.tgz", integrity: "sha512-AA==" }),
+        "p/-/p.tgz": "x",
+      },
+      /index-refused: npm refuses .*p.tgz, which has other content/,
+    ],
+    [
+      "npm names a tarball that is missing",
+      {
+        "p/index.json": packument({ tarball: "http://127.0.0.1:1/own/p/-/new.tgz" }),
+        "p/-/p.tgz": "x",
+      },
+      /index-doubtful: npm .*new.tgz, which is not published/,
+    ],
+  ] as const)
+    test(`it notices if a page for ${name}`, async (t) => {
+      const directory = await mkdtemp(at("pages-"));
+      for (const [path, text] of Object.entries(files)) await put(join(directory, path), text);
+      await net.must("publish", directory, "own");
+      t.after(() => net.must("rm", "own", "--max-delete", "100%"));
+      assert.match((await check()).text, expected);
+    });
+
   test("a date without a zone is in UTC, wherever the check runs", async (t) => {
     const [, weekday, day, month, year, time] =
       /(\w+), (\d+) (\w+) (\d+) (\S+)/.exec(new Date(Date.now() - 7_200_000).toUTCString()) ?? [];

@@ -236,7 +236,7 @@ for (const { commit, named, hasShares } of [
 
     test("goes over to this one, readers last, and then to the newest protocol version", async () => {
       const refused = await net.run("epoch", "upgrade", "--force");
-      assert.match(refused.stderr, /0 of 4 writers are ready.*even --force needs 3/);
+      assert.match(refused.stderr, /0 of 4 writers are ready.*even a forced upgrade needs 3/);
       const run = commandsOf(net, commit);
       const shared = hasShares
         ? { key: await createKey(run), embargo: await publishEmbargo(net, run, "later") }

@@ -41,3 +41,20 @@ test("whichever route fails, a command prints the right result or fails", async 
     }
   }
 });
+
+test("a publish outlasts the moment between two epochs, in which all writers refuse it", async (t) => {
+  const net = await startTuned({ writers: 1, readers: 0 }, () => "");
+  t.after(() => net.stop());
+  const local = join(net.directory, "local");
+  await mkdir(local);
+  await writeFile(join(local, "new"), "1");
+  let refusals = 0;
+  const proxy = await serveFor(t, (request, response) => {
+    if (request.method === "GET" || !request.url?.includes("/uploads") || refusals === 2)
+      return passOn(request, response, net.host("w0").http);
+    refusals++;
+    response.writeHead(503).end(JSON.stringify({ code: "STOPPED", error: "the host is stopping" }));
+  });
+  await net.must("publish", local, "a", "--from", proxy);
+  assert.deepEqual([refusals, await net.must("cat", "a/new")], [2, "1"]);
+});

@@ -32,6 +32,7 @@ import { linkTarget } from "./link-target.ts";
 import { explainLocally, type NamedObservation } from "./local-causes.ts";
 import { lostHeights } from "./lost-heights.ts";
 import type { MirrorLag } from "./mirror-lag.ts";
+import { pageFindings } from "./page-contents.ts";
 import { awaitAllHeads, catchUp, type ProvenState } from "./proven-heads.ts";
 import { staticHead } from "./static-head.ts";
 import { checkStaticMirror, explainUnknownUrl } from "./static-mirror.ts";
@@ -217,7 +218,12 @@ async function explainSilent(
           next: "cure the findings below",
         },
       ];
-    return (finding.code === "host-unreachable" && explained.get(finding.host ?? "")) || [finding];
+    if (finding.code !== "host-unreachable") return [finding];
+    const { why, next, host = "" } = finding;
+    const isAsked = named.some(({ name, url }) => name === host && url === subject);
+    return (
+      explained.get(host) ?? [isAsked ? conclusion("downloads-fail", why, next, host) : finding]
+    );
   };
   return { mirrors, replace: (findings) => findings.flatMap(replace) };
 }
@@ -268,6 +274,7 @@ async function contentFindings(
     probed("the indices of repositories", async () =>
       indexFindings({ ...state, rules: await loaded }, (await surveyed).indices, coverage),
     ),
+    probed("the pages for npm and pip", async () => pageFindings(state, (await surveyed).targets)),
     probed("grants", async () => {
       const policy = await certifiedPolicy(trust, client.servers);
       return policy ? [...grantFindings(policy, Date.now()), ...(await keyFindings(policy))] : [];

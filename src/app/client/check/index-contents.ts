@@ -1,6 +1,7 @@
 // Compares an index with the files beside it, as apt and dnf do when they download those.
 
 import { createHash, randomInt } from "node:crypto";
+import { posix } from "node:path";
 import { isDigest } from "../../../core/base/index.ts";
 import { type Entry, resolveLinkTarget } from "../../../core/mirror/index.ts";
 import { linesOf, type Stanza } from "../../shared/import/index.ts";
@@ -66,8 +67,15 @@ export function neededLists(index: Index): readonly string[] {
     ]);
 }
 
-/** apt skips a list unless the index names it without compression too. */
+/** apt skips a list unless the index names it as apt spells it, and without compression too. */
 function* unlistedFaults(lists: readonly Listed[], index: Index): Generator<Fault> {
+  const misspelled = lists.filter(({ name }) => name !== posix.normalize(name));
+  if (misspelled[0] !== undefined)
+    yield {
+      level: misspelled.length === lists.length ? "refused" : "doubtful",
+      why: `it lists ${misspelled[0].name}, but apt looks for ${posix.normalize(misspelled[0].name)}`,
+      next: rewriteCure(index),
+    };
   const names = new Set(lists.map(({ name }) => name));
   const skipped = lists.filter((one) => !names.has(stemOf(one)));
   if (skipped[0] === undefined) return;

@@ -1,6 +1,7 @@
 // The signed index of a repository, and what can be wrong with it.
 
 import { isCovered, type KeyRule } from "../../../core/mirror/index.ts";
+import { conclusion, type HealthFinding, oneLine } from "../../shared/health/index.ts";
 import { type Stanza, stanzasOf, unverifiedText } from "../../shared/import/index.ts";
 import { gpgKeyPath, keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
 import { readSignatureFile } from "../../shared/signatures/index.ts";
@@ -52,6 +53,27 @@ export interface Fault {
   readonly level: "refused" | "doubtful" | "unverified" | "unusual";
   readonly why: string;
   readonly next: string;
+}
+
+/** The worst first. */
+const levels = {
+  refused: { code: "index-refused", verb: "refuses" },
+  doubtful: { code: "index-doubtful", verb: "may refuse" },
+  unverified: { code: "index-unverified", verb: "may or may not accept" },
+  unusual: { code: "index-unusual", verb: "accepts" },
+} as const;
+
+/** Returns the finding for the worst fault of an index that a tool reads. */
+export function worstFinding(
+  { tool, path }: { readonly tool: string; readonly path: string },
+  faults: readonly (Fault | undefined)[],
+): readonly HealthFinding[] {
+  for (const [level, { code, verb }] of Object.entries(levels)) {
+    const fault = faults.find((one) => one?.level === level);
+    const text = `${tool} ${verb} ${path}: ${fault?.why}`;
+    if (fault !== undefined) return [conclusion(code, oneLine(text, 600), fault.next)];
+  }
+  return [];
 }
 
 /** A publisher chooses the names of files, and must not write the advice. */

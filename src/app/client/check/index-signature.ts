@@ -108,8 +108,9 @@ function faultOfKeys(
   const fault = faults.find(Boolean);
   if (fault === undefined) return undefined;
   if (isManaged) return { ...fault, level: "refused" };
-  if (!faults.every(Boolean)) return undefined;
-  return faults.find((one) => one?.level === "refused") ?? fault;
+  const proven = faults.find((one) => one?.level === "refused");
+  // The users of another key file are not affected.
+  return faults.every(Boolean) ? (proven ?? fault) : proven && { ...proven, level: "doubtful" };
 }
 
 /** gpgv reads both forms of a key. dnf reads only the armoured one, and so does apt in a file named `*.asc`. */
@@ -162,9 +163,11 @@ async function ownKeyFault(
 ): Promise<Fault | undefined> {
   const why = await whyGpgvRefuses(signed, bytes);
   if (why === undefined) return undefined;
+  // These show that it is the key of the signature. Only some builds of dnf refuse a weak hash.
+  const isProven =
+    /does not match|has expired/.test(why) || (index.release && /distrusts/.test(why));
   return {
-    // These show that it is the key of the signature.
-    level: /does not match|has expired|distrusts/.test(why) ? "refused" : "doubtful",
+    level: isProven ? "refused" : "doubtful",
     why: `the key ${path} does not verify it: ${why}`,
     next: `if the key has expired, extend it; if the hash is weak, let gpg sign with SHA-256; export the key that signs as ${plain(path)}; then ${signAgain(index)}`,
   };

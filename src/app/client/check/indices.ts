@@ -17,6 +17,7 @@ import {
   readIndex,
   rewriteCure,
   signAgain,
+  worstFinding,
 } from "./index-file.ts";
 import type { IndexSearch } from "./index-search.ts";
 import { signatureFault } from "./index-signature.ts";
@@ -43,14 +44,6 @@ function parseAptDate(text: string): number {
   const form = aptDates.findIndex((pattern) => pattern.test(text));
   return form < 0 ? Number.NaN : Date.parse(form === 2 ? `${text} UTC` : text);
 }
-
-/** The worst first. */
-const levels = {
-  refused: { code: "index-refused", verb: "refuses" },
-  doubtful: { code: "index-doubtful", verb: "may refuse" },
-  unverified: { code: "index-unverified", verb: "may or may not accept" },
-  unusual: { code: "index-unusual", verb: "accepts" },
-} as const;
 
 /** Reports the indices that their users' tools refuse. Suites with the same cure get one finding. */
 export async function indexFindings(
@@ -109,12 +102,7 @@ function missingFindings(directory: string): readonly HealthFinding[] {
 async function judge(state: Certified, index: Index): Promise<readonly HealthFinding[]> {
   const contents = await Array.fromAsync(contentFaults(state, index));
   const faults = [dateFault(index), ...contents, await signatureFault(index), nameFault(index)];
-  for (const [level, { code, verb }] of Object.entries(levels)) {
-    const fault = faults.find((one) => one?.level === level);
-    const text = `${index.release ? "apt" : "dnf"} ${verb} ${index.path}: ${fault?.why}`;
-    if (fault !== undefined) return [conclusion(code, oneLine(text, 600), fault.next)];
-  }
-  return [];
+  return worstFinding({ tool: index.release ? "apt" : "dnf", path: index.path }, faults);
 }
 
 function dateFault(index: Index): Fault | undefined {

@@ -25,6 +25,7 @@ import { shuffled } from "./index-search.ts";
 import { indexFindings } from "./indices.ts";
 import { linkTarget } from "./link-target.ts";
 import { lagFindings, type MirrorLag, measureLag } from "./mirror-lag.ts";
+import { pageFindings } from "./page-contents.ts";
 import type { ProvenState } from "./proven-heads.ts";
 import { downloadSample, type FailedTarget } from "./sample.ts";
 import { type StaticMirror, staticHead } from "./static-head.ts";
@@ -118,6 +119,7 @@ async function contentFindings(probe: Probe): Promise<readonly HealthFinding[]> 
     ...(await downloadFindings(probe, wanted)),
     ...(await proofFindings(probe, wanted)),
     ...(names ? await indexFindings({ ...own, rules }, indices, coverage) : []),
+    ...(names ? await pageFindings(own, targets) : []),
   ];
 }
 

@@ -99,7 +99,7 @@ export async function survey(
   };
   const onFile = (path: string, file: File): void => {
     const page = pageOf(path);
-    if (page) pages.offer(`${page.kind} ${path.includes("@")}`, page);
+    if (page) pages.offer(`${treeOf(path)} ${page.kind} ${path.includes("@")}`, page);
     const chosen = file.size > limits.packedBlobBytesMax ? large : small;
     for (const kind of kindsOf(path, file)) chosen.offer(kind, { kind: "file", path, file });
   };

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { type Attempt, failOver, linkedAbort, ServerError } from "../../shared/http/index.ts";
@@ -34,6 +35,9 @@ interface Submission {
 
 const noBytes: UpdateBytes = { list: 0, total: 0 };
 
+/** At the end of an epoch, all writers refuse at once for a moment. The waits before further attempts, milliseconds. */
+const backoffMs: readonly number[] = [500, 1000, 2000, 4000];
+
 /**
  * Submits a record through one of the writers, and waits for its receipt. A single writer's refusal may be dishonest,
  * so a refusal counts only if more than f writers agree on it.
@@ -43,6 +47,22 @@ export async function submitWithFailover(
   submission: Submission,
   submit: (writer: string, attempt: Attempt) => Promise<void>,
 ): Promise<Settled> {
+  for (let attempts = 0; ; attempts++) {
+    const outcome = await submitToAny(trust, submission, submit);
+    if ("settled" in outcome) return outcome.settled;
+    const waitMs = outcome.isPassing ? backoffMs[attempts] : undefined;
+    if (waitMs === undefined) throw outcome.error;
+    await sleep(waitMs);
+  }
+}
+
+async function submitToAny(
+  trust: Trust,
+  submission: Submission,
+  submit: (writer: string, attempt: Attempt) => Promise<void>,
+): Promise<
+  { readonly settled: Settled } | { readonly error: CodedError; readonly isPassing: boolean }
+> {
   const { writers, bytes = noBytes, onSlowWriter } = submission;
   const slow = new Set<string>();
   const onSlow = (writer: string): void => {
@@ -72,20 +92,24 @@ export async function submitWithFailover(
     isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
   });
   if (outcome.winner !== undefined)
-    return { ...outcome.winner.response, writer: lastWriter ?? outcome.winner.party };
+    return { settled: { ...outcome.winner.response, writer: lastWriter ?? outcome.winner.party } };
   const errors = [...outcome.errors].map(([writer, error]) =>
     error instanceof ServerError
       ? error
       : new CodedError("NO_SERVER", `${writer}: ${causeOf(error)}`),
   );
   const writerErrors = errors.filter((error) => !isNotAWriter(error));
-  const refusal = agreedRefusal(writerErrors, agreementThreshold(trust, writers));
+  const enough = agreementThreshold(trust, writers);
+  const refusal = agreedRefusal(writerErrors, enough);
   if (refusal) throw refusal;
   const lines = errors.map(({ message }) => `\n  ${message}`);
   const summary =
     lastWriter === undefined ? "no writer accepted the update" : "the update has no receipt yet";
   const advice = "see smalti status, and run the same command again; it continues where it ended";
-  throw new CodedError("NO_QUORUM", `${summary}${lines.join("")}\n${advice}`);
+  return {
+    error: new CodedError("NO_QUORUM", `${summary}${lines.join("")}\n${advice}`),
+    isPassing: errors.filter(({ code }) => code === "STOPPED").length >= enough,
+  };
 }
 
 /** Waits for the receipt. The writer must make progress only until a quorum has the content. */

@@ -26,7 +26,7 @@ export {
 export { proxyOf } from "./proxy.ts";
 export { PublishedFiles } from "./published-files.ts";
 export type { Project, ProjectFile } from "./pypi/pypi-page.ts";
-export { pageKinds, writePage } from "./pypi/pypi-page.ts";
+export { pageKinds, readPage, writePage } from "./pypi/pypi-page.ts";
 export {
   canonicalVersion,
   comparePythonVersions,

@@ -1,0 +1,117 @@
+// Compares the pages for pip and npm with the files that they name, as those do when they download them.
+
+import { hash } from "node:crypto";
+import { unescape as decodePercent } from "node:querystring";
+import { encodePath, isDigest, messageOf } from "../../../core/base/index.ts";
+import type { HealthFinding } from "../../shared/health/index.ts";
+import { type ProjectFile, pageKinds, readPage, SourceError } from "../../shared/import/index.ts";
+import { parseLeniently, tarballName } from "../../shared/repository-layout/index.ts";
+import { viewOfState } from "../view/index.ts";
+import { type Certified, entryAt } from "./certified.ts";
+import { type Fault, plain, readFile, worstFinding } from "./index-file.ts";
+import { shuffled } from "./index-search.ts";
+import type { Target } from "./targets.ts";
+
+/** The files of a page that are looked up, and those that are read for a hash that trees do not have. */
+const max = { files: 50, read: 2 };
+/** Stands for the server, so that a page's links resolve as they do for a client. */
+const origin = "http://mirror.invalid";
+
+/** A file that a page names. */
+interface Named {
+  readonly path: string;
+  /** Name of a hash function → digest in hexadecimal digits. */
+  readonly hashes: Readonly<Record<string, string>>;
+  /** Whether the client downloads it elsewhere if the tree lacks it. */
+  readonly isOptional?: boolean;
+}
+
+/** Reports the pages among the targets whose files are missing, or have other hashes. */
+export async function pageFindings(
+  state: Certified,
+  targets: readonly Target[],
+): Promise<readonly HealthFinding[]> {
+  const findings: HealthFinding[] = [];
+  for (const { kind, path } of targets.filter((target) => !("via" in target)))
+    if (kind === "packument")
+      findings.push(...(await judge(state, ["npm", `${path}/index.json`], tarballsOf)));
+    else if (kind === "project")
+      for (const form of pageKinds) {
+        const read = (text: string): readonly Named[] =>
+          shuffled(readPage(form, text, `${origin}/${encodePath(path)}/`).files).flatMap(inTree);
+        findings.push(...(await judge(state, ["pip", `${path}/index.${form}`], read)));
+      }
+  return findings;
+}
+
+function inTree({ url, hashes }: ProjectFile): readonly Named[] {
+  const link = new URL(url);
+  return link.origin === origin ? [{ path: decodePercent(link.pathname.slice(1)), hashes }] : [];
+}
+
+/** The version that npm installs by default comes first. */
+function tarballsOf(text: string, page: string): readonly Named[] {
+  const { versions, "dist-tags": tags } = parseLeniently(text);
+  const directory = page.replace(/index\.json$/, "-/");
+  const all = shuffled(Object.entries(Object(versions)));
+  const isLatest = ([version]: readonly unknown[]): boolean => version === Object(tags).latest;
+  return [...all.filter(isLatest), ...all.filter((one) => !isLatest(one))].flatMap(
+    ([, manifest]) => {
+      const { tarball, integrity, shasum } = Object(Object(manifest).dist);
+      const [, name, digest = ""] = /^(sha\d+)-(\S+)/.exec(`${integrity}`) ?? [];
+      const stated = typeof shasum === "string" ? { sha1: shasum } : {};
+      const hashes = name ? { [name]: Buffer.from(digest, "base64").toString("hex") } : stated;
+      // An import may leave a tarball at its registry.
+      const isOptional = !decodePercent(`${tarball}`).includes(`/${directory}`);
+      return { path: directory + tarballName(tarball), hashes, isOptional };
+    },
+  );
+}
+
+async function judge(
+  state: Certified,
+  [tool, page]: readonly [tool: string, page: string],
+  read: (text: string, page: string) => readonly Named[],
+): Promise<readonly HealthFinding[]> {
+  const text = (await readFile(state, page))?.toString();
+  if (text === undefined) return [];
+  const next = `let the tool that writes ${plain(page)} generate it again, and publish the whole directory; if it is imported, run the import again`;
+  const faults: Omit<Fault, "next">[] = [];
+  try {
+    for (const [i, named] of read(text, page).slice(0, max.files).entries())
+      faults.push(...(await fileFaults(state, named, { mayRead: i < max.read })));
+  } catch (error) {
+    if (!(error instanceof SourceError)) throw error;
+    faults.push({ level: "doubtful", why: messageOf(error).replace(`${origin}/`, "") });
+  }
+  return worstFinding(
+    { tool, path: page },
+    faults.map((fault) => ({ ...fault, next })),
+  );
+}
+
+async function fileFaults(
+  state: Certified,
+  { path, hashes, isOptional }: Named,
+  { mayRead }: { readonly mayRead: boolean },
+): Promise<readonly Omit<Fault, "next">[]> {
+  const entry = await entryAt(state, path);
+  const sha256 = hashes["sha256"]?.toLowerCase();
+  const digest = entry?.kind === "file" ? entry.digest : sha256;
+  const notices = await viewOfState(state.client, state.head).notices();
+  if (isDigest(digest) && (await notices.covering(path, digest)).length > 0) return [];
+  if (entry?.kind !== "file")
+    return isOptional
+      ? []
+      : [{ level: "doubtful", why: `it lists ${path}, which is not published` }];
+  const isOther = sha256
+    ? sha256 !== entry.digest
+    : mayRead && (await hasOtherHash(state, { path, hashes }));
+  return isOther ? [{ level: "refused", why: `it lists ${path}, which has other content` }] : [];
+}
+
+async function hasOtherHash(state: Certified, { path, hashes }: Named): Promise<boolean> {
+  const name = ["sha512", "sha384", "sha1", "md5"].find((one) => Object.hasOwn(hashes, one));
+  const bytes = name && (await readFile(state, path));
+  return Boolean(name && bytes && hash(name, bytes) !== hashes[name]?.toLowerCase());
+}
