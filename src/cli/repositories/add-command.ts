@@ -6,7 +6,7 @@ import { withOutput, withTrust } from "../lib/context.ts";
 import { gpgKeyOption } from "../lib/gpg-key-flag.ts";
 import { embargoOption, proposeOption } from "../trees/publish-commands.ts";
 import { runUpdate, type UpdateFlags } from "../trees/run-update.ts";
-import { repositoryTarget } from "./repository-target.ts";
+import { targetToUpdate } from "./repository-target.ts";
 
 type AddFlags = UpdateFlags &
   PackageOptions & { readonly run?: string; readonly allowHost?: readonly string[] };
@@ -43,7 +43,7 @@ async function add(argument: string, files: readonly string[], given: AddFlags):
     throw new CodedError("USAGE", "name either package files, or a command with --run");
   if (given.allowHost !== undefined && given.run === undefined)
     throw new CodedError("USAGE", "--allow-host applies only to the command of --run");
-  const [target, flags] = await repositoryTarget(argument, given);
+  const [target, flags] = await targetToUpdate(argument, given);
   // Imported lazily: other additions need no server.
   if (flags.run !== undefined)
     return (await import("./add-uploads.ts")).addUploads(flags.run, target, flags);

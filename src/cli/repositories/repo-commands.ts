@@ -17,7 +17,7 @@ import { gpgKeyOption } from "../lib/gpg-key-flag.ts";
 import { printStderr } from "../lib/output.ts";
 import { runUpdate, type UpdateFlags } from "../trees/run-update.ts";
 import { printPackages, printSettings } from "./print-repository.ts";
-import { repositoryTarget } from "./repository-target.ts";
+import { targetToUpdate } from "./repository-target.ts";
 
 type Flags = UpdateFlags & Partial<Record<"suite" | "component" | "reason", string>>;
 
@@ -114,6 +114,6 @@ async function edit(
   given: UpdateFlags,
   compare: (directory: string) => Compare,
 ): Promise<void> {
-  const [target, flags] = await repositoryTarget(argument, given);
+  const [target, flags] = await targetToUpdate(argument, given);
   await runUpdate(repositoryUpdate(target, compare, flags), flags);
 }

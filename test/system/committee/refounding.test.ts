@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { appendFile, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { npmOf } from "../../support/clients/package-files.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { appendVia, readOrder } from "../../support/hosts/load.ts";
-import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
+import { type HostProcess, type Net, smalti, startNet, until } from "../../support/hosts/net.ts";
 import { publishFiles, startTuned } from "../../support/hosts/repute.ts";
 import { sampleDirectory } from "../../support/sample-directory.ts";
 import { tier } from "../../support/scope.ts";
@@ -314,4 +315,24 @@ test("a new sole writer whose source lacks a tree stays behind, and the commands
   assert.match(said.stderr, /not all new writers have the newest state/);
   const { height, isBehind } = await host.status();
   assert.deepEqual({ height, isBehind }, { height: 1, isBehind: true });
+});
+
+test("a job without state adds a package through a reader's link, after the only writer was lost", async (t) => {
+  const net = await startNet({ writers: 1, readers: 1 });
+  t.after(() => net.stop());
+  const at = (name: string): string => join(net.directory, name);
+  const reader = net.host("r0");
+  await net.agree(await publishFiles(net, "demo", { a: "first" }));
+  await net.host("w0").end("SIGKILL");
+  const { host, request } = await joinerOf(net, "n0", { from: reader.http });
+  t.after(() => host.end("SIGKILL"));
+  await host.start();
+  const signing = ["--sign-with", net.testnet.administratorKey, "--out", at("document")];
+  await net.must("epoch", "refound", request, ...signing, "--from", reader.http);
+  await inEpoch([host, reader], 1);
+  await writeFile(at("a.tgz"), npmOf("a", "1.0.0"));
+  const link = `${reader.http}/packages/#smalti=${(await reader.status()).group}`;
+  const job = ["--key", net.testnet.publisherKey, "--state", at("job")];
+  const { code, stderr } = await smalti(["add", link, at("a.tgz"), ...job], { home: at("job") });
+  assert.equal(code, 0, stderr);
 });
