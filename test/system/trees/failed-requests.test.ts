@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { publishFiles, startTuned } from "../../support/hosts/repute.ts";
+import { serveStatic } from "../../support/http/download-site.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
 
 test("whichever route fails, a command prints the right result or fails", async (t) => {
@@ -57,4 +59,21 @@ test("a publish outlasts the moment between two epochs, in which all writers ref
   });
   await net.must("publish", local, "a", "--from", proxy);
   assert.deepEqual([refusals, await net.must("cat", "a/new")], [2, "1"]);
+});
+
+test("a quick mirror that is behind does not hide a distant host from a client that knows more", async (t) => {
+  const net = await startTuned({ writers: 1, readers: 0 }, () => "");
+  t.after(() => net.stop());
+  await publishFiles(net, "a", { file: "old" });
+  await net.must("export", join(net.directory, "www"));
+  await publishFiles(net, "a", { file: "newer" });
+  const cat = ["cat", "a/file", "--state", join(net.directory, "state")];
+  await net.must(...cat);
+  const near = await serveStatic(join(net.directory, "www"));
+  t.after(() => near.close());
+  const far = await serveFor(t, async (request, response) => {
+    await sleep(500);
+    passOn(request, response, net.host("w0").http);
+  });
+  assert.equal(await net.must(...cat, "--from", near.url, far), "newer");
 });

@@ -9,13 +9,15 @@ import {
   urlAt,
 } from "../../shared/api/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
-import { ServerError, sendRequest } from "../../shared/http/index.ts";
+import { fanOut, OrderedSelector, ServerError, sendRequest } from "../../shared/http/index.ts";
 import { batchesOf } from "../local/index.ts";
-import { type MirrorClient, requestAny, requestQuorum } from "../verify/index.ts";
+import { type MirrorClient, requestAny } from "../verify/index.ts";
 
 /** A path that changes more than once a second runs ahead of order time. Milliseconds. */
 const leadMsMax = 3_600_000;
 const concurrentRequests = 8;
+/** The wait for further claims after those of few servers, and of most; milliseconds. */
+const graceMs = { few: 1500, most: 200 };
 /** These say nothing about a file, and a guessed time would stay until the file changes. */
 const outageStatuses: readonly number[] = [429, 502, 503, 504];
 
@@ -33,15 +35,20 @@ export async function fetchChangeTimes(
 ): Promise<ReadonlyMap<string, number>> {
   const { client, head, tree } = source;
   const times = new Map<string, number>();
+  let { servers } = client;
   await forEachConcurrent(
     batchesOf(all, changeTimesPathsMax),
     concurrentRequests,
     async (paths) => {
       const body = JSON.stringify({ tree, height: head.height, paths });
-      const replies = await requestQuorum(client.servers, (server, signal) =>
-        call(server, changeTimesEndpoint, {}, { body, signal }),
-      );
-      const claims = replies.length > 0 ? replies : [await fetchLastModified(source, paths)];
+      const { responses, silent } = await fanOut<string, readonly number[]>({
+        selector: new OrderedSelector(servers, { atOnce: servers.length }),
+        request: (server, { signal }) => call(server, changeTimesEndpoint, {}, { body, signal }),
+        graceMs: ({ size }) => (2 * size > servers.length ? graceMs.most : graceMs.few),
+      });
+      servers = servers.filter((server) => !silent.includes(server));
+      const claims =
+        responses.size > 0 ? [...responses.values()] : [await fetchLastModified(source, paths)];
       for (const [i, path] of paths.entries()) {
         const plausible = claims
           .map((claim) => claim[i] ?? 0)

@@ -1,6 +1,11 @@
 import { pipeline, type Transform } from "node:stream";
-import { createBrotliDecompress, createGunzip, createInflate } from "node:zlib";
-import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
+import {
+  createBrotliDecompress,
+  createGunzip,
+  createInflate,
+  createZstdDecompress,
+} from "node:zlib";
+import { Agent, type Dispatcher, errors, ProxyAgent, request } from "undici";
 import { authorityAdvice } from "../../../io/dial/index.ts";
 import { currentBandwidth, transferClock } from "../http/index.ts";
 import { authorizationOf, withoutLogin } from "./login.ts";
@@ -168,7 +173,8 @@ function toSourceError(url: string, error: unknown): SourceError {
       `${url}: the proxy requires a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
     );
   const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
-  return transientCodes.test(code)
+  // The parser names no code for a chunked body that ends early.
+  return transientCodes.test(code) || error instanceof errors.HTTPParserError
     ? new TransientError(detail)
     : new SourceError(detail + authorityAdvice(code));
 }
@@ -186,6 +192,7 @@ export const isImplausiblySlow = (bytes: number, elapsedMs: number): boolean =>
 const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
   [/^(x-)?gzip$/, createGunzip, /\.(gz|tgz|svgz)$/i],
   [/^br$/, createBrotliDecompress, /\.br$/i],
+  [/^zstd$/, createZstdDecompress, /\.(zst|tzst)$/i],
   [/^deflate$/, createInflate, /\.zz$/i],
 ];
 

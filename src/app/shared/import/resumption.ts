@@ -9,6 +9,9 @@ import {
 /** Age in milliseconds from which a file's date distinguishes it from later versions. */
 const settledMs = 2000;
 
+/** The end of a body that is examined, bytes. */
+const tailBytes = 32;
+
 /** What tells the versions of a resource apart. */
 export interface Version {
   /** The value of `If-Range`. */
@@ -37,6 +40,8 @@ export class Resumption {
   #bestLength: number;
   #version: Version;
   #mayResume = true;
+  /** The length of the last body that nothing but the end of its connection delimited. */
+  #unframedLength: number | undefined;
 
   constructor(sink: Sink) {
     this.#sink = sink;
@@ -75,8 +80,7 @@ export class Resumption {
       if (statusCode !== 206) {
         // The offsets of an encoded body are not those of the resource.
         this.#mayResume = headers["content-encoding"] === undefined;
-        const totalBytes = lengthIn(headers["content-length"]);
-        this.#version = this.#mayResume ? { validator: validatorOf(response), totalBytes } : {};
+        this.#version = this.#mayResume ? this.#versionOf(response) : {};
         await this.#sink.restart(this.#version);
       } else if (!this.#continues(response)) {
         this.startOver();
@@ -86,13 +90,41 @@ export class Resumption {
       body.on("error", () => undefined).destroy();
       throw error;
     }
-    for await (const piece of readBody(response)) await this.#sink.append(piece);
+    let tail = "";
+    for await (const piece of readBody(response)) {
+      await this.#sink.append(piece);
+      tail = (tail + piece.subarray(-tailBytes).toString("latin1")).slice(-tailBytes);
+    }
     // A range may be shorter than the rest, and a body without a length ends with its connection.
-    const { totalBytes = 0 } = statusCode === 206 ? rangeOf(response) : {};
+    const { totalBytes } = statusCode === 206 ? rangeOf(response) : this.#version;
+    if (totalBytes === undefined) return this.#confirmEnd(response, tail);
     if (this.#sink.length < totalBytes)
       throw new TransientError(
         `${url}: the response ends at byte ${this.#sink.length} of ${totalBytes}`,
       );
+  }
+
+  /** An earlier response may have stated the length of the same version. */
+  #versionOf(response: ArchiveResponse): Version {
+    const validator = validatorOf(response);
+    const isSame = validator !== undefined && validator === this.#version.validator;
+    const known = isSame ? this.#version.totalBytes : undefined;
+    return { validator, totalBytes: lengthIn(response.headers["content-length"]) ?? known };
+  }
+
+  /** A connection that breaks looks like the end of a body without framing, so such a body must end twice at one length. */
+  #confirmEnd({ headers, url }: ArchiveResponse, tail: string): void {
+    const { length, isVerified } = this.#sink;
+    const isFramed = (headers["content-length"] ?? headers["transfer-encoding"]) !== undefined;
+    // A generated listing may differ in length each time.
+    if (isFramed || isVerified || /<\/html>\s*$/i.test(tail) || length === this.#unframedLength)
+      return;
+    this.#unframedLength = length;
+    this.startOver();
+    throw new TransientError(
+      `${url}: its responses state no length, and end at different bytes`,
+      0,
+    );
   }
 
   #continues(response: ArchiveResponse): boolean {

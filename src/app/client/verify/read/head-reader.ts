@@ -35,8 +35,19 @@ const grace = {
   quorum: { minMs: 50, maxMs: 500, factor: 2 },
 };
 
+/**
+ * The least wait for further heads, milliseconds, if those so far may be stale: they are behind what this client has seen,
+ * or the writers, who confirm the newest state every minute, have not done so for `leaseAgeS`.
+ */
+const doubtful = { graceMs: 1500, leaseAgeS: 150 };
+
 function graceFor(firstMs: number, { minMs, maxMs, factor }: (typeof grace)["first"]): number {
   return Math.min(maxMs, Math.max(minMs, factor * firstMs));
+}
+
+interface Attempt {
+  /** Whether the previous one found only states before one that this client has seen. */
+  readonly wasBehind: boolean;
 }
 
 const dayS = 86_400;
@@ -109,13 +120,17 @@ export class HeadReader {
 
   /** `onCandidate` gets the state before it is checked against the mark. */
   newest(onCandidate: (head: VerifiedHead) => void): Promise<VerifiedHead> {
-    return retryWhileBehind(() => this.#tryNewest(onCandidate));
+    let attempts = 0;
+    return retryWhileBehind(() => this.#tryNewest(onCandidate, { wasBehind: attempts++ > 0 }));
   }
 
-  async #tryNewest(onCandidate: (head: VerifiedHead) => void): Promise<VerifiedHead> {
+  async #tryNewest(
+    onCandidate: (head: VerifiedHead) => void,
+    attempt: Attempt,
+  ): Promise<VerifiedHead> {
     const acceptsAnyAge = this.#maxAgeS === Number.POSITIVE_INFINITY;
     const now = acceptsAnyAge ? undefined : this.#clock?.nowMs();
-    const newest = (await this.#newestReported()) ?? (await this.#certifiedHead());
+    const newest = (await this.#newestReported(attempt)) ?? (await this.#certifiedHead());
     const { network } = this.#trust;
     if (isFromPastEpoch(network, newest)) throw pastEpochError(newest.height, network.epoch);
     const witnessed = this.witnessed && (await this.witnessed.upTo(newest));
@@ -127,10 +142,12 @@ export class HeadReader {
     return witnessed ?? newest;
   }
 
-  async #newestReported(): Promise<VerifiedHead | undefined> {
+  async #newestReported(
+    attempt: Attempt = { wasBehind: false },
+  ): Promise<VerifiedHead | undefined> {
     let newest: VerifiedHead | undefined;
     const heads = new Map<string, unknown>();
-    for (const [server, { verified, json }] of await this.#currentHeads()) {
+    for (const [server, { verified, json }] of await this.#currentHeads(attempt)) {
       heads.set(server, json);
       if (newest === undefined || isNewer(verified, newest)) newest = verified;
     }
@@ -140,15 +157,15 @@ export class HeadReader {
   }
 
   /** Returns the heads that are valid in the newest epoch that any server has proven, whichever responded first. */
-  async #currentHeads(): Promise<Iterable<readonly [string, ReceivedHead]>> {
+  async #currentHeads(attempt: Attempt): Promise<Iterable<readonly [string, ReceivedHead]>> {
     const trust = this.#trust;
     const before = trust.network;
     const asked = this.#pool.servers;
-    let heads = await this.#collectHeads();
+    let heads = await this.#collectHeads(attempt);
     // A server in a later epoch needs further requests, so it would lose against stale ones.
     const hasAdvanced = await trust.settle(this.#firstGrace.maxMs);
     if (hasAdvanced || this.#pool.servers.some((server) => !asked.includes(server)))
-      heads = await this.#collectHeads();
+      heads = await this.#collectHeads(attempt);
     if (trust.network === before) return heads;
     return [...heads].filter(([, { json, verified }]) => {
       const again = verifyHead(trust, json);
@@ -157,7 +174,7 @@ export class HeadReader {
   }
 
   /** Collects the heads of all servers that respond within a grace period after the first response. */
-  async #collectHeads(): Promise<ReadonlyMap<string, ReceivedHead>> {
+  async #collectHeads({ wasBehind }: Attempt): Promise<ReadonlyMap<string, ReceivedHead>> {
     const pool = this.#pool;
     const { servers } = pool;
     const startedMs = performance.now();
@@ -169,9 +186,14 @@ export class HeadReader {
           if (!signal.aborted) pool.rememberFailure(server, error);
           throw error;
         }),
-      graceMs: ({ size }) => {
+      graceMs: (heads) => {
         firstMs ??= performance.now() - startedMs;
-        return graceFor(firstMs, size < quorumOf(servers.length) ? this.#firstGrace : grace.quorum);
+        const isFew = heads.size < quorumOf(servers.length);
+        const usualMs = graceFor(firstMs, isFew ? this.#firstGrace : grace.quorum);
+        const isOld = ({ verified }: ReceivedHead): boolean =>
+          Date.now() / 1000 - verified.leaseS > doubtful.leaseAgeS;
+        const isDoubtful = wasBehind || heads.values().every(isOld);
+        return Math.max(usualMs, isDoubtful ? doubtful.graceMs : 0);
       },
     });
     for (const server of silent) pool.rememberLate(server);
