@@ -10,8 +10,8 @@ import {
   serveFindings,
 } from "../../app/host/inspection/index.ts";
 import type { HealthVerdict } from "../../app/shared/health/index.ts";
-import { bySeverity, healthVerdict } from "../../app/shared/health/index.ts";
-import { CodedError } from "../../core/base/index.ts";
+import { bySeverity, curesOfAddress, healthVerdict } from "../../app/shared/health/index.ts";
+import { CodedError, hasCode, messageOf } from "../../core/base/index.ts";
 import {
   advanceTrust,
   type CommonOptions,
@@ -104,7 +104,8 @@ async function check(
 ): Promise<void> {
   // Users' programs verify certificates, whatever the operator's shell says.
   delete process.env["NODE_TLS_REJECT_UNAUTHORIZED"];
-  const linked = link === undefined ? undefined : await trustLink(parseLink(link), flags);
+  const linked =
+    link === undefined ? undefined : await trustLink(parseLink(link), flags).catch(addCure);
   const options = { ...flags, ...(linked && { linked }) };
   const session = await openClient(options, (known) => advanceTrust(known, options));
   const { trust } = session;
@@ -136,6 +137,14 @@ async function check(
       isAlone: !linked && (await runsSoleWriter(options, trust)),
     });
   if (!ok) throw failureOf(verdict, silent, trust);
+}
+
+/** Whoever checks a link probably runs its server. */
+function addCure(error: unknown): never {
+  const [, cure] = curesOfAddress.find(([pattern]) => pattern.test(messageOf(error))) ?? [];
+  throw cure !== undefined && hasCode(error, "NO_SERVER")
+    ? new CodedError("NO_SERVER", `${messageOf(error)}\n${cure}`)
+    : error;
 }
 
 function failureOf(

@@ -40,6 +40,7 @@ test("check fails if a sole writer has published again after it was restored fro
   // A reader that notices the fork stops, so this one follows a source that is silent.
   await reader.end();
   await copyData("backup", "w0/data");
+  assert.match((await ofMirror()).stdout, /at height 1, but .* proves height 2.*\[heights-lost/s);
   await publish("instead");
   const silent = await serveFor(t, (_, response) => void response.writeHead(503).end());
   await reader.start(["env", `SMALTI_SYNC_FROM=["${silent}"]`]);

@@ -231,6 +231,15 @@ describe("check follows the paths of users", () => {
       /its Content-Type is missing, and pip needs text\/html.* → .*mime.types/,
     ],
     [
+      "the time of an index does not advance",
+      /InRelease$/,
+      async ({ url }, response) =>
+        void response
+          .writeHead(200, { "last-modified": new Date(1000).toUTCString() })
+          .end(await (await fetch(`${net.host("r0").http}${url}`)).text()),
+      /InRelease: its Last-Modified, .* is before its Date/,
+    ],
+    [
       "a proxy drops queries",
       /\/head\?/,
       async (_, response) =>
@@ -486,6 +495,8 @@ describe("check follows the paths of users", () => {
     const env = { NODE_TLS_REJECT_UNAUTHORIZED: "0" };
     const { stdout } = await smalti(["check", "--from", proxy.url, url], { home: at("w0"), env });
     assert.match(stdout, /SELF_SIGNED_CERT/);
+    const ofLink = await smalti(["check", `${url}/files/#smalti=${"0".repeat(64)}`], { env });
+    assert.match(ofLink.stderr, /send its whole certificate chain/);
     play(
       t,
       on(
@@ -571,6 +582,16 @@ describe("check follows the paths of users", () => {
       "pip has a link from the root of the server",
       { "simple/p/index.html": '<a href="/p.whl">', "p.whl": "x" },
       /index-doubtful: pip .* it lists p.whl, which is not published/,
+    ],
+    [
+      "pip announces metadata that is missing",
+      { "simple/p/index.html": '<a href="../../p.whl" data-core-metadata="true">', "p.whl": "x" },
+      /index-doubtful: pip .*p.whl.metadata, which is not published/,
+    ],
+    [
+      "pip lies where pip does not look",
+      { "simple/P_q/index.html": "" },
+      /index-refused: pip .* requests that project as own\/simple\/p-q/,
     ],
     [
       "npm has another hash",

@@ -105,6 +105,7 @@ const accessCure =
   "let the web server read the export (chmod -R a+rX DIR, and export with umask 022), and correct its access rules and its filters for User-Agent";
 
 const webServerCuresByDetail: Cures = [
+  [/^its Last-Modified/, "keep the times of the files when you copy the export (rsync -a)"],
   [/^its Content-Type/, typeCure],
   [
     /must get 404$/,

@@ -274,7 +274,13 @@ async function contentFindings(
     probed("the indices of repositories", async () =>
       indexFindings({ ...state, rules: await loaded }, (await surveyed).indices, coverage),
     ),
-    probed("the pages for npm and pip", async () => pageFindings(state, (await surveyed).targets)),
+    probed("the pages for npm and pip", async () =>
+      pageFindings(
+        state,
+        (await surveyed).targets,
+        named.flatMap(({ url, report }) => (report ? url : [])),
+      ),
+    ),
     probed("grants", async () => {
       const policy = await certifiedPolicy(trust, client.servers);
       return policy ? [...grantFindings(policy, Date.now()), ...(await keyFindings(policy))] : [];

@@ -60,6 +60,8 @@ export interface Source {
 const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
 /** Any other response must be complete within this time, milliseconds. */
 export const otherBudgetMs = 15_000;
+/** The clocks of a publisher and a server may differ by this much, milliseconds. */
+const clockErrorMs = 86_400_000;
 /** A host may be switching to a new height, or repairing a file. */
 export const retryMs = 1500;
 
@@ -281,9 +283,28 @@ function judge(response: UserResponse, target: FileTarget): Failure | undefined 
       detail: "it has a Content-Encoding, so npm unpacks it and refuses its hash",
     };
   if (kind === "file")
-    return isServed ? undefined : (judgeStatus(response) ?? judgeBody(response, target));
+    return isServed
+      ? judgeFileTime(response, target)
+      : (judgeStatus(response) ?? judgeBody(response, target));
   return isServed && !/immutable/.test(response.headers["cache-control"] ?? "")
     ? { kind: "stale", detail: "it was deleted, and is still served" }
+    : undefined;
+}
+
+/** apt sends `Last-Modified` back, so a server whose file times do not advance tells it that nothing has changed. */
+function judgeFileTime(
+  { headers, start }: UserResponse,
+  { path }: FileTarget,
+): Failure | undefined {
+  if (!/\/(In)?Release$/.test(path)) return undefined;
+  const [, date = ""] = /^Date: *(.+)$/m.exec(start.toString("latin1", 0, 4096)) ?? [];
+  const [dateMs, modified] = [Date.parse(date), headers["last-modified"] ?? ""];
+  // The probe of indices reports a date in the future.
+  return dateMs < Date.now() && Date.parse(modified) < dateMs - clockErrorMs
+    ? {
+        kind: "stale",
+        detail: `its Last-Modified, ${modified}, is before its Date, so apt may keep an earlier copy`,
+      }
     : undefined;
 }
 

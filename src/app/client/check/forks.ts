@@ -1,14 +1,17 @@
 // Two certified states of one height, as after a sole writer was restored from a backup and has published again.
 
+import { setTimeout as sleep } from "node:timers/promises";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
 import type { ObservedHosts } from "../health/index.ts";
 import { type EpochTrust, MirrorClient, poolOf } from "../verify/index.ts";
+import { retryMs } from "./downloads.ts";
+import { lostHeightsCure } from "./lost-heights.ts";
 
 /** Other probes report a server that takes longer, milliseconds. */
 const timeoutMs = 4000;
 
-async function stateAt(trust: EpochTrust, url: string, height: number): Promise<VerifiedHead> {
+async function stateAt(trust: EpochTrust, url: string, height?: number): Promise<VerifiedHead> {
   const { sources } = poolOf(new MirrorClient({ trust, servers: [url], marks: "none" }));
   const received = await sources.head(url, height, { timeoutMs, deadlineMs: timeoutMs });
   if (!received.ok) throw received.error;
@@ -16,7 +19,7 @@ async function stateAt(trust: EpochTrust, url: string, height: number): Promise<
 }
 
 /** Compares a state that a mirror proves with that of the first of `servers` which proves the same height. */
-export async function forkFindings(
+async function forkFindings(
   trust: EpochTrust,
   { url, head }: { readonly url: string; readonly head: VerifiedHead },
   servers: readonly string[],
@@ -32,6 +35,28 @@ export async function forkFindings(
       "publish nothing, and keep the data of both; if a sole writer was restored from an old backup, restore its newest data, or see: smalti epoch refound --help",
     ),
   ];
+}
+
+/** Compares a static mirror with the hosts that are known to be current. It may be ahead of them. */
+export async function historyFindings(
+  trust: EpochTrust,
+  mirror: { readonly url: string; readonly head: VerifiedHead },
+  servers: readonly string[],
+): Promise<readonly HealthFinding[]> {
+  const { url, head } = mirror;
+  const heights = async (): Promise<readonly number[]> => {
+    const heads = [...new Set(servers)].map((server) =>
+      stateAt(trust, server).catch(() => undefined),
+    );
+    return (await Promise.all(heads)).flatMap((one) => one?.height ?? []);
+  };
+  const isAhead = (others: readonly number[]): boolean =>
+    others.length > trust.network.faults.f && Math.max(...others) < head.height;
+  const [forks, first] = await Promise.all([forkFindings(trust, mirror, servers), heights()]);
+  // The exporter may have asked a host that was a moment ahead.
+  if (!isAhead(first) || !isAhead(await sleep(retryMs).then(heights))) return forks;
+  const why = `the hosts are at height ${Math.max(...first)}, but ${url} proves height ${head.height}`;
+  return [conclusion("heights-lost", why, lostHeightsCure)];
 }
 
 /** Compares each reader with the writers. */

@@ -2,6 +2,10 @@ import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
 import { type ObservedHosts, observeHosts } from "../health/index.ts";
 import { type EpochTrust, MirrorClient } from "../verify/index.ts";
 
+/** The cure for writers that lack a certified height. */
+export const lostHeightsCure =
+  "publish nothing, since that could fork the network; restore the writers' newest data, or see: smalti epoch refound --help";
+
 /** The highest height that more than f writers report. */
 const highest = ({ writers }: ObservedHosts, { network }: EpochTrust): number =>
   writers.map(({ report }) => report?.height ?? 0).sort((a, b) => b - a)[network.faults.f] ?? 0;
@@ -31,7 +35,7 @@ export async function lostHeights(
     conclusion(
       "heights-lost",
       `the writers are at height ${reached}, but height ${height} is certified; readers that are ahead: ${servers.join(", ")}`,
-      "publish nothing, since that could fork the network; restore the writers' newest data, or see: smalti epoch refound --help",
+      lostHeightsCure,
     ),
   ];
 }

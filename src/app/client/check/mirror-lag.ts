@@ -62,7 +62,21 @@ async function firstLacked(
     if (await isSame(middle)) same = middle.height;
     else lacked = middle;
   }
-  return lacked;
+  // The newest state has the time of the last ordered message, which need not be an update.
+  return lacked === newest ? client.head(newest.height).catch(() => newest) : lacked;
+}
+
+/** An age means nothing if the writers' clocks are ahead of this machine's. */
+export function clockFindings({ tsMs, leaseS }: VerifiedHead): readonly HealthFinding[] {
+  const aheadS = Math.max(tsMs / 1000, leaseS) - Date.now() / 1000;
+  if (aheadS <= agesS.grace) return [];
+  return [
+    conclusion(
+      "lag-unknown",
+      `the network's time is ${formatAge(aheadS)} ahead of this machine's clock, so the lag of a static mirror is not known`,
+      "correct the clock that is wrong; see: smalti clock",
+    ),
+  ];
 }
 
 /** `code` is that of a lag at which clients refuse the mirror. */

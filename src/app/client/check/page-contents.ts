@@ -4,7 +4,13 @@ import { hash } from "node:crypto";
 import { unescape as decodePercent } from "node:querystring";
 import { encodePath, isDigest, messageOf } from "../../../core/base/index.ts";
 import type { HealthFinding } from "../../shared/health/index.ts";
-import { type ProjectFile, pageKinds, readPage, SourceError } from "../../shared/import/index.ts";
+import {
+  normaliseName,
+  type ProjectFile,
+  pageKinds,
+  readPage,
+  SourceError,
+} from "../../shared/import/index.ts";
 import { parseLeniently, tarballName } from "../../shared/repository-layout/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
@@ -14,8 +20,6 @@ import type { Target } from "./targets.ts";
 
 /** The files of a page that are looked up, and those that are read for a hash that trees do not have. */
 const max = { files: 50, read: 2 };
-/** Stands for the server, so that a page's links resolve as they do for a client. */
-const origin = "http://mirror.invalid";
 
 /** A file that a page names. */
 interface Named {
@@ -26,27 +30,54 @@ interface Named {
   readonly isOptional?: boolean;
 }
 
-/** Reports the pages among the targets whose files are missing, or have other hashes. */
+/** Reports the pages among the targets whose files are missing, or have other hashes. `urls` serve the trees. */
 export async function pageFindings(
   state: Certified,
   targets: readonly Target[],
+  urls: readonly string[],
 ): Promise<readonly HealthFinding[]> {
   const findings: HealthFinding[] = [];
   for (const { kind, path } of targets.filter((target) => !("via" in target)))
     if (kind === "packument")
       findings.push(...(await judge(state, ["npm", `${path}/index.json`], tarballsOf)));
-    else if (kind === "project")
-      for (const form of pageKinds) {
-        const read = (text: string): readonly Named[] =>
-          shuffled(readPage(form, text, `${origin}/${encodePath(path)}/`).files).flatMap(inTree);
-        findings.push(...(await judge(state, ["pip", `${path}/index.${form}`], read)));
-      }
+    else if (kind === "project") findings.push(...(await projectFindings(state, path, urls)));
   return findings;
 }
 
-function inTree({ url, hashes }: ProjectFile): readonly Named[] {
-  const link = new URL(url);
-  return link.origin === origin ? [{ path: decodePercent(link.pathname.slice(1)), hashes }] : [];
+async function projectFindings(
+  state: Certified,
+  path: string,
+  urls: readonly string[],
+): Promise<readonly HealthFinding[]> {
+  const requested = path.replace(/[^/]+$/, normaliseName);
+  if (requested !== path && (await entryAt(state, requested)) === undefined) {
+    const why = `it requests that project as ${requested}`;
+    const next = `rename that directory to ${plain(requested)}`;
+    return worstFinding({ tool: "pip", path }, [{ level: "refused", why, next }]);
+  }
+  const ofForm = (form: (typeof pageKinds)[number]) =>
+    judge(state, ["pip", `${path}/index.${form}`], (text) => {
+      const named = urls.flatMap((base) =>
+        readPage(form, text, `${base}/${encodePath(path)}/`).files.flatMap((file) =>
+          onServer(file, base),
+        ),
+      );
+      return shuffled([...new Map(named.map((one) => [one.path, one])).values()]);
+    });
+  return (await Promise.all(pageKinds.map(ofForm))).flat();
+}
+
+/** Returns what pip requests from the server at `base` for a link. A path outside `base` is in no tree. */
+function onServer({ url, hashes, metadata }: ProjectFile, base: string): readonly Named[] {
+  const [link, root] = [new URL(url), new URL(`${base}/`)];
+  if (link.origin !== root.origin) return [];
+  const isInside = link.pathname.startsWith(root.pathname);
+  const path = decodePercent(link.pathname.slice(isInside ? root.pathname.length : 0));
+  const ofMetadata = {
+    path: `${path}.metadata`,
+    hashes: metadata === true ? {} : (metadata ?? {}),
+  };
+  return [{ path, hashes }, ...(metadata ? [ofMetadata] : [])];
 }
 
 /** The version that npm installs by default comes first. */
@@ -82,7 +113,7 @@ async function judge(
       faults.push(...(await fileFaults(state, named, { mayRead: i < max.read })));
   } catch (error) {
     if (!(error instanceof SourceError)) throw error;
-    faults.push({ level: "doubtful", why: messageOf(error).replace(`${origin}/`, "") });
+    faults.push({ level: "doubtful", why: messageOf(error) });
   }
   return worstFinding(
     { tool, path: page },
@@ -95,7 +126,7 @@ async function fileFaults(
   { path, hashes, isOptional }: Named,
   { mayRead }: { readonly mayRead: boolean },
 ): Promise<readonly Omit<Fault, "next">[]> {
-  const entry = await entryAt(state, path);
+  const entry = path.startsWith("/") ? undefined : await entryAt(state, path);
   const sha256 = hashes["sha256"]?.toLowerCase();
   const digest = entry?.kind === "file" ? entry.digest : sha256;
   const notices = await viewOfState(state.client, state.head).notices();

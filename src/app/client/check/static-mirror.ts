@@ -20,11 +20,11 @@ import { laggingCure, staticCure } from "./blame.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { type Coverage, countDownloads, type SkipReason, skip } from "./coverage.ts";
 import { isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
-import { forkFindings } from "./forks.ts";
+import { historyFindings } from "./forks.ts";
 import { shuffled } from "./index-search.ts";
 import { indexFindings } from "./indices.ts";
 import { linkTarget } from "./link-target.ts";
-import { lagFindings, type MirrorLag, measureLag } from "./mirror-lag.ts";
+import { clockFindings, lagFindings, type MirrorLag, measureLag } from "./mirror-lag.ts";
 import { pageFindings } from "./page-contents.ts";
 import type { ProvenState } from "./proven-heads.ts";
 import { downloadSample, type FailedTarget } from "./sample.ts";
@@ -92,7 +92,8 @@ export async function checkStaticMirror(
   const probe: Probe = { mirror, own, newest, tree, code, names, coverage };
   const findings = [
     ...lagFindings(lag, code),
-    ...(await forkFindings(newest.trust, mirror, newest.responders)),
+    ...clockFindings(newest.head),
+    ...(await historyFindings(newest.trust, mirror, newest.responders)),
     ...(newest.responders.length > 0 ? [] : [unknownLag(url)]),
     ...(await probed(url, () =>
       contentFindings(probe).catch((error: unknown) => {
@@ -119,7 +120,7 @@ async function contentFindings(probe: Probe): Promise<readonly HealthFinding[]> 
     ...(await downloadFindings(probe, wanted)),
     ...(await proofFindings(probe, wanted)),
     ...(names ? await indexFindings({ ...own, rules }, indices, coverage) : []),
-    ...(names ? await pageFindings(own, targets) : []),
+    ...(names ? await pageFindings(own, wanted, [mirror.url]) : []),
   ];
 }
 

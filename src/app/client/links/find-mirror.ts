@@ -38,8 +38,8 @@ export async function findMirror({ origin, identity, mounts }: Link): Promise<Li
 
 function describeFailure({ mirror }: Mount, error: unknown): string {
   const { message, code } = error as NodeJS.ErrnoException;
-  if (!(error instanceof ServerError))
-    return `${mirror}: ${(message || String(code)).slice(0, 300)}`;
+  const named = code === undefined || message.includes(code) ? "" : ` (${code})`;
+  if (!(error instanceof ServerError)) return `${mirror}: ${message.slice(0, 300)}${named}`;
   const isRedirect = error.status >= 300 && error.status < 400;
   return isRedirect ? `${message}; put the address that it redirects to into the link` : message;
 }
