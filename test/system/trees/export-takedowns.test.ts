@@ -1,6 +1,7 @@
 // Tier: ci
 import assert from "node:assert/strict";
-import { existsSync, renameSync, symlinkSync } from "node:fs";
+import { hash } from "node:crypto";
+import { existsSync, readFileSync, renameSync, symlinkSync } from "node:fs";
 import { describe, test } from "node:test";
 import { exportWebRoot } from "../../../src/index.ts";
 import { readTexts, useSoleWriter } from "../../support/hosts/sole-writer.ts";
@@ -27,6 +28,38 @@ describe("a takedown reaches the web root and the hook", () => {
     const takeDown = () => net().must("takedown", `${name}-b/leak`, "--reason", "test");
     return { options, copy, takeDown };
   }
+
+  test("although the hook has failed once, and no server responds any more", async (t) => {
+    let isUp = true;
+    const server = await serveFor(t, (request, response) =>
+      isUp ? passOn(request, response, net().host("w0").http) : response.destroy(),
+    );
+    const { options, copy, takeDown } = await exported("offline", server);
+    await takeDown();
+    await assert.rejects(exportWebRoot({ ...options, hook: "false" }), { code: "HOOK_FAILED" });
+    isUp = false;
+    await assert.rejects(exportWebRoot(options), { code: "NO_SERVER" });
+    assert.deepEqual(readTexts(copy), { file: "b" });
+  });
+
+  test("although an update that hangs has replaced the file already", async (t) => {
+    const stop = new AbortController();
+    let isHolding = false;
+    const server = await serveFor(t, (request, response) => {
+      if (!(isHolding && /blobs\/[0-9a-f]{64}/.test(request.url ?? "")))
+        passOn(request, response, net().host("w0").http);
+    });
+    const { options, copy } = await exported("replaced", server);
+    await publish("replaced-b", { leak: "clean", file: "b", "dists/s/Packages": "x".repeat(5e5) });
+    isHolding = true;
+    const running = exportWebRoot({ ...options, signal: stop.signal }).catch(String);
+    t.after(() => Promise.all([running, stop.abort()]));
+    const isClean = (directory: string) => () =>
+      existsSync(`${directory}/leak`) && readFileSync(`${directory}/leak`, "utf8") === "clean";
+    await until(isClean(at("replaced", "replaced-b")), 30_000, "the file is replaced");
+    await net().must("takedown", hash("sha256", "replaced"), "--reason", "test");
+    await until(isClean(copy), 12_000, "the hook has run");
+  });
 
   for (const follow of [false, true]) {
     test(`while the download of another tree hangs, with follow ${follow}`, async (t) => {

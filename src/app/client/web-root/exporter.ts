@@ -74,6 +74,10 @@ export class Exporter {
           `note: ${count} files in ${directory} are not in the tree, and are deleted after --keep-deleted`,
         ),
       onTakenDown: () => this.#hook.noteTakedown(),
+      onOtherNotices: () => {
+        // An unfinished update may have replaced the file, which downstream copies still have.
+        if (options.records.announced === undefined) this.#hook.noteTakedown();
+      },
       untilHookEnds: () => this.#hook.untilIdle(),
       onOmitted: ({ path, detail }) => {
         this.#totals.omitted++;
@@ -299,8 +303,9 @@ export class Exporter {
   }
 
   async #announce(): Promise<void> {
-    if (this.#written !== undefined && this.#root.mayBeCopied)
-      await this.#hook.announce(this.#written);
+    if (!this.#root.mayBeCopied) return;
+    // An earlier run may have left a takedown for the hook, which needs no server.
+    await (this.#written ? this.#hook.announce(this.#written) : this.#hook.announceTakedown(0));
   }
 
   /** Wraps work so that it is skipped for a growing time after transient failures. */

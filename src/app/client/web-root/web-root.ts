@@ -50,6 +50,8 @@ interface WebRootOptions {
   readonly onOmitted: (omission: Omission) => void;
   /** Called after a notice has removed files. */
   readonly onTakenDown: () => void;
+  /** Called after new notices have found nothing to remove. */
+  readonly onOtherNotices: () => void;
   readonly untilHookEnds: Placement["untilHookEnds"];
 }
 
@@ -300,6 +302,7 @@ export class WebRoot {
     removeTakenDown(tree, [...this.#notices.values()].flat(), () => {
       if (removed++ === 0) this.#options.onTakenDown();
     });
+    if (removed === 0 && this.#notices.size > 0) this.#options.onOtherNotices();
     tree.ledger.update({ notices: this.#noticesRoot });
     this.#retryAtMs.set(tree.name, 0);
     return removed;
