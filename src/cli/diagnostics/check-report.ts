@@ -79,6 +79,6 @@ function coverageLines({ downloads, indices, unexported }: Coverage): readonly s
       ({ url, trees }) =>
         `not checked: trees that ${url} does not export, so that any copy of them there is out of date: ${oneLine(trees.join(", "), 200)}`,
     ),
-    "not checked: the other rules of package managers (such as an unchanged Origin), their users' keys and settings, resumed downloads, and copies that a cache keeps only for them",
+    "not checked: the other rules of package managers (such as an unchanged Origin), their users' keys and settings, resumed downloads, npm packages that stay at their registry, and copies that a cache keeps only for them",
   ];
 }

@@ -140,7 +140,11 @@ function countsText({ counts: { added, changed, deleted }, kept }: StreamedPlan)
 
 export function printUnchanged(
   plan: StreamedPlan,
-  options: CommonOptions & { readonly filesFrom?: string; readonly isEdit?: boolean },
+  options: CommonOptions & {
+    readonly filesFrom?: string;
+    readonly isEdit?: boolean;
+    readonly delete?: boolean;
+  },
 ): void {
   const { tree, baseHeight: height, counts, omissions } = plan;
   if (options.output === "json")
@@ -152,7 +156,7 @@ export function printUnchanged(
       `nothing to publish in the listed paths at height ${height}: ${countsText(plan)}`,
     );
   printLine(
-    plan.localFiles === 0
+    plan.localFiles === 0 && options.delete !== true
       ? `nothing to publish: there are no files${height > 0 ? `; to delete those in ${tree}: --delete` : ""}`
       : `nothing to publish: ${tree} is up to date at height ${height}`,
   );

@@ -233,9 +233,11 @@ describe("check follows the paths of users", () => {
     [
       "the time of an index does not advance",
       /InRelease$/,
-      async ({ url }, response) =>
+      async ({ url, headers }, response) =>
         void response
-          .writeHead(200, { "last-modified": new Date(1000).toUTCString() })
+          .writeHead(headers["if-modified-since"] ? 304 : 200, {
+            "last-modified": new Date(1000).toUTCString(),
+          })
           .end(await (await fetch(`${net.host("r0").http}${url}`)).text()),
       /InRelease: its Last-Modified, .* is before its Date/,
     ],

@@ -61,7 +61,7 @@ const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
 /** Any other response must be complete within this time, milliseconds. */
 export const otherBudgetMs = 15_000;
 /** The clocks of a publisher and a server may differ by this much, milliseconds. */
-const clockErrorMs = 86_400_000;
+const clockErrorMs = 60_000;
 /** A host may be switching to a new height, or repairing a file. */
 export const retryMs = 1500;
 
@@ -207,7 +207,7 @@ async function judgeResponse(
   switch (target.kind) {
     case "file":
     case "deleted":
-      return judge(response, target);
+      return judge(response, target) ?? judgeFileTime(response, target);
     case "key":
       return judgeStatus(response) ?? (target.accepts(response.start) ? undefined : otherPage);
     case "absent":
@@ -283,29 +283,26 @@ function judge(response: UserResponse, target: FileTarget): Failure | undefined 
       detail: "it has a Content-Encoding, so npm unpacks it and refuses its hash",
     };
   if (kind === "file")
-    return isServed
-      ? judgeFileTime(response, target)
-      : (judgeStatus(response) ?? judgeBody(response, target));
+    return isServed ? undefined : (judgeStatus(response) ?? judgeBody(response, target));
   return isServed && !/immutable/.test(response.headers["cache-control"] ?? "")
     ? { kind: "stale", detail: "it was deleted, and is still served" }
     : undefined;
 }
 
 /** apt sends `Last-Modified` back, so a server whose file times do not advance tells it that nothing has changed. */
-function judgeFileTime(
-  { headers, start }: UserResponse,
-  { path }: FileTarget,
-): Failure | undefined {
-  if (!/\/(In)?Release$/.test(path)) return undefined;
+async function judgeFileTime(
+  { url, headers, start }: UserResponse,
+  target: FileTarget,
+): Promise<Failure | undefined> {
+  if (target.kind !== "file" || !/\/(In)?Release$/.test(target.path)) return undefined;
   const [, date = ""] = /^Date: *(.+)$/m.exec(start.toString("latin1", 0, 4096)) ?? [];
   const [dateMs, modified] = [Date.parse(date), headers["last-modified"] ?? ""];
   // The probe of indices reports a date in the future.
-  return dateMs < Date.now() && Date.parse(modified) < dateMs - clockErrorMs
-    ? {
-        kind: "stale",
-        detail: `its Last-Modified, ${modified}, is before its Date, so apt may keep an earlier copy`,
-      }
-    : undefined;
+  if (!(dateMs < Date.now() && Date.parse(modified) < dateMs - clockErrorMs)) return undefined;
+  const again = { ...headersFor(target), "if-modified-since": modified };
+  const { status } = await getAsUser(url, { bytesMax: 0, headers: again });
+  const detail = `its Last-Modified, ${modified}, is before its Date, so apt may keep an earlier copy`;
+  return status === 304 ? { kind: "stale", detail } : undefined;
 }
 
 /** Judges a body that is wrong, or was not read to its end. */
@@ -356,21 +353,29 @@ async function judgeTarballUrl(
   const plain = typeof tarball === "string" ? decodePercent(tarball) : "";
   if (typeof tarball !== "string" || !plain.includes(`/${path}/-/`)) return undefined;
   const base = plain.slice(0, plain.lastIndexOf(`/${path}/-/`));
-  return base === decodePercent(url) ? undefined : judgeOtherAddress(base, url, tarball);
+  if (base === decodePercent(url)) return undefined;
+  return judgeOtherAddress({ base, tarball, path: plain.slice(base.length + 1) }, url);
 }
 
 /** Judges whether the users of `url` can download a tarball from another base URL. */
 async function judgeOtherAddress(
-  base: string,
+  { base, tarball, path }: Readonly<Record<"base" | "tarball" | "path", string>>,
   url: string,
-  tarball: string,
 ): Promise<Failure | undefined> {
   const detail = `it sends npm to ${oneLine(base, 200)}`;
   const [other, own] = [URL.parse(base), new URL(url)];
   if (other === null || (own.protocol === "https:" && other.protocol !== "https:"))
     return { kind: "address", detail };
-  const response = await getAsUser(tarball, { bytesMax: 0, chosenBy: url }).catch(() => undefined);
-  if (response?.status === 200) return undefined;
+  const request = { bytesMax: wholeBytesMax, budgetMs: large.budgetMs, chosenBy: url };
+  const [response, ownCopy] = await Promise.all(
+    [tarball, `${url}/${encodePath(path)}`].map((one) =>
+      getAsUser(one, request).catch(() => undefined),
+    ),
+  );
+  const digests = new Set(
+    [response, ownCopy].flatMap((one) => (one?.status === 200 && one.digest) || []),
+  );
+  if (response?.status === 200 && digests.size < 2) return undefined;
   // A host names its public URL also to those who reach it on its own port.
   const isOnOwnPort =
     other.hostname !== own.hostname && /^(localhost|127\.|\[::1)/.test(own.hostname);

@@ -114,7 +114,13 @@ function faultOfKeys(
 }
 
 /** gpgv reads both forms of a key. dnf reads only the armoured one, and so does apt in a file named `*.asc`. */
-function armourFault({ path, bytes }: KeyFile, { release }: Index): Fault | undefined {
+function armourFault({ path, bytes }: KeyFile, { release, isManaged }: Index): Fault | undefined {
+  if (release && !isManaged && path.endsWith(".gpg") && bytes.includes("BEGIN PGP PUBLIC KEY"))
+    return {
+      level: "doubtful",
+      why: `${path} is in ASCII armour, which apt reads only from a file named *.asc`,
+      next: `publish the output of gpg --export KEY as ${plain(path)}`,
+    };
   const header = release
     ? /^-----BEGIN PGP PUBLIC KEY BLOCK-----\n/m
     : /BEGIN PGP PUBLIC KEY BLOCK/;

@@ -101,8 +101,20 @@ function missingFindings(directory: string): readonly HealthFinding[] {
 /** Returns the worst fault of an index. */
 async function judge(state: Certified, index: Index): Promise<readonly HealthFinding[]> {
   const contents = await Array.fromAsync(contentFaults(state, index));
-  const faults = [dateFault(index), ...contents, await signatureFault(index), nameFault(index)];
+  const faults = [
+    xmlFault(index),
+    dateFault(index),
+    ...contents,
+    await signatureFault(index),
+    nameFault(index),
+  ];
   return worstFinding({ tool: index.release ? "apt" : "dnf", path: index.path }, faults);
+}
+
+function xmlFault(index: Index): Fault | undefined {
+  return index.release || /<\/repomd>\s*$/.test(index.text)
+    ? undefined
+    : { level: "refused", why: "it is no whole XML document", next: rewriteCure(index) };
 }
 
 function dateFault(index: Index): Fault | undefined {

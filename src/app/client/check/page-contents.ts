@@ -11,7 +11,7 @@ import {
   readPage,
   SourceError,
 } from "../../shared/import/index.ts";
-import { parseLeniently, tarballName } from "../../shared/repository-layout/index.ts";
+import { tarballName } from "../../shared/repository-layout/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { type Fault, plain, readFile, worstFinding } from "./index-file.ts";
@@ -28,6 +28,8 @@ interface Named {
   readonly hashes: Readonly<Record<string, string>>;
   /** Whether the client downloads it elsewhere if the tree lacks it. */
   readonly isOptional?: boolean;
+  /** Whether `path` is the URL of another server. */
+  readonly isElsewhere?: boolean;
 }
 
 /** Reports the pages among the targets whose files are missing, or have other hashes. `urls` serve the trees. */
@@ -62,7 +64,11 @@ async function projectFindings(
           onServer(file, base),
         ),
       );
-      return shuffled([...new Map(named.map((one) => [one.path, one])).values()]);
+      // A link to one of the servers is followed from that one.
+      const isKnown = ({ path: url }: Named): boolean =>
+        urls.some((base) => url.startsWith(`${base}/`));
+      const wanted = named.filter((one) => !(one.isElsewhere && isKnown(one)));
+      return shuffled([...new Map(wanted.map((one) => [one.path, one])).values()]);
     });
   return (await Promise.all(pageKinds.map(ofForm))).flat();
 }
@@ -70,7 +76,7 @@ async function projectFindings(
 /** Returns what pip requests from the server at `base` for a link. A path outside `base` is in no tree. */
 function onServer({ url, hashes, metadata }: ProjectFile, base: string): readonly Named[] {
   const [link, root] = [new URL(url), new URL(`${base}/`)];
-  if (link.origin !== root.origin) return [];
+  if (link.origin !== root.origin) return [{ path: url, hashes, isElsewhere: true }];
   const isInside = link.pathname.startsWith(root.pathname);
   const path = decodePercent(link.pathname.slice(isInside ? root.pathname.length : 0));
   const ofMetadata = {
@@ -82,7 +88,7 @@ function onServer({ url, hashes, metadata }: ProjectFile, base: string): readonl
 
 /** The version that npm installs by default comes first. */
 function tarballsOf(text: string, page: string): readonly Named[] {
-  const { versions, "dist-tags": tags } = parseLeniently(text);
+  const { versions, "dist-tags": tags } = Object(JSON.parse(text.replace(/^\uFEFF/, "")));
   const directory = page.replace(/index\.json$/, "-/");
   const all = shuffled(Object.entries(Object(versions)));
   const isLatest = ([version]: readonly unknown[]): boolean => version === Object(tags).latest;
@@ -109,11 +115,15 @@ async function judge(
   const next = `let the tool that writes ${plain(page)} generate it again, and publish the whole directory; if it is imported, run the import again`;
   const faults: Omit<Fault, "next">[] = [];
   try {
-    for (const [i, named] of read(text, page).slice(0, max.files).entries())
-      faults.push(...(await fileFaults(state, named, { mayRead: i < max.read })));
+    const all = read(text, page);
+    if (all.length === 0) faults.push({ level: "unverified", why: "it lists no files" });
+    for (const [i, named] of all.slice(0, max.files).entries())
+      if (named.isElsewhere)
+        faults.push({ level: "unverified", why: `it lists ${named.path}, on another server` });
+      else faults.push(...(await fileFaults(state, named, { mayRead: i < max.read })));
   } catch (error) {
-    if (!(error instanceof SourceError)) throw error;
-    faults.push({ level: "doubtful", why: messageOf(error) });
+    if (!(error instanceof SourceError || error instanceof SyntaxError)) throw error;
+    faults.push({ level: "refused", why: `it cannot be parsed: ${messageOf(error)}` });
   }
   return worstFinding(
     { tool, path: page },

@@ -18,7 +18,7 @@ import {
 } from "../verify/index.ts";
 import { laggingCure, staticCure } from "./blame.ts";
 import { type Certified, entryAt } from "./certified.ts";
-import { type Coverage, countDownloads, type SkipReason, skip } from "./coverage.ts";
+import { type Coverage, countDownloads, emptyCoverage, type SkipReason, skip } from "./coverage.ts";
 import { isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
 import { historyFindings } from "./forks.ts";
 import { shuffled } from "./index-search.ts";
@@ -115,13 +115,22 @@ async function contentFindings(probe: Probe): Promise<readonly HealthFinding[]> 
   if (tree === undefined) await noteUnexported(mirror, newest, coverage);
   // An exporter keeps deleted files for a while.
   const wanted = [...linked.targets, ...targets.filter(({ kind }) => kind !== "deleted")];
+  const ofIndices = [
+    ...(await indexFindings({ ...own, rules }, indices, names ? coverage : emptyCoverage())),
+    ...(await pageFindings(own, wanted, [mirror.url])),
+  ];
   return [
     ...linked.findings,
     ...(await downloadFindings(probe, wanted)),
     ...(await proofFindings(probe, wanted)),
-    ...(names ? await indexFindings({ ...own, rules }, indices, coverage) : []),
-    ...(names ? await pageFindings(own, wanted, [mirror.url]) : []),
+    ...(names ? ofIndices : ofIndices.flatMap((finding) => asWarning(mirror.url, finding))),
   ];
+}
+
+/** A mirror that the user has not asked about does not fail the check. */
+function asWarning(url: string, { severity, why, next }: HealthFinding): readonly HealthFinding[] {
+  const isFault = severity === "problem" || severity === "warning";
+  return isFault ? [conclusion("url-faulty", `at ${url}, ${why}`, next, url)] : [];
 }
 
 async function downloadFindings(

@@ -2,8 +2,10 @@
 
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { mkdir } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
 import { unescape as decodePercent } from "node:querystring";
+import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, hasCode, messageOf } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { UpdateSource } from "../../../core/mirror/index.ts";
@@ -19,6 +21,7 @@ import {
 } from "../../shared/import/index.ts";
 import type { Warn } from "../changes/index.ts";
 import { Omissions } from "../changes/index.ts";
+import { type FileLock, tryLockFile } from "../directory/index.ts";
 import type { FilterRule } from "../local/index.ts";
 import { defaultMaxDelete, excludedBy, forRsync } from "../local/index.ts";
 import type { mergeUpdate, UpdateOptions } from "../update/index.ts";
@@ -97,6 +100,7 @@ export async function importOnce(
     if (!isAdding) return session.publish(directory, terms);
     return session.merge({ directory, packages: [...packages.values()], isKeeping }, terms);
   };
+  const lock = spec.kind === "dir" ? undefined : await lockStaging(staging, warn);
   await fetchAndPublish({
     isRegistry: isRegistry(spec),
     source,
@@ -126,7 +130,19 @@ export async function importOnce(
         importer,
         ...witnessed,
       }).catch(inTermsOfImport),
-  });
+  }).finally(() => lock?.release());
+}
+
+const lockPollMs = 500;
+
+/** Two runs would write into the same partial files, so the later one waits. */
+async function lockStaging(staging: string, warn: Warn): Promise<FileLock> {
+  await mkdir(dirname(staging), { recursive: true });
+  for (let attempts = 0; ; await sleep(lockPollMs)) {
+    const lock = await tryLockFile(`${staging}.lock`);
+    if (lock !== undefined) return lock;
+    if (attempts++ === 0) warn(`waiting for another import of this source, which uses ${staging}`);
+  }
 }
 
 const isRegistry = ({ kind }: SourceSpec): boolean => kind === "npm" || kind === "pypi";

@@ -43,12 +43,18 @@ export async function fetchChangeTimes(
       const body = JSON.stringify({ tree, height: head.height, paths });
       const { responses, silent } = await fanOut<string, readonly number[]>({
         selector: new OrderedSelector(servers, { atOnce: servers.length }),
-        request: (server, { signal }) => call(server, changeTimesEndpoint, {}, { body, signal }),
-        graceMs: ({ size }) => (2 * size > servers.length ? graceMs.most : graceMs.few),
+        // A static mirror makes no claim, but shows that the others need not be awaited for long.
+        request: (server, { signal }) =>
+          call(server, changeTimesEndpoint, {}, { body, signal }).catch((error: unknown) => {
+            if (!(error instanceof ServerError) || outageStatuses.includes(error.status))
+              throw error;
+            return [];
+          }),
+        graceMs: (all) => (2 * claimsIn(all).length > servers.length ? graceMs.most : graceMs.few),
       });
       servers = servers.filter((server) => !silent.includes(server));
-      const claims =
-        responses.size > 0 ? [...responses.values()] : [await fetchLastModified(source, paths)];
+      const replies = claimsIn(responses);
+      const claims = replies.length > 0 ? replies : [await fetchLastModified(source, paths)];
       for (const [i, path] of paths.entries()) {
         const plausible = claims
           .map((claim) => claim[i] ?? 0)
@@ -60,6 +66,10 @@ export async function fetchChangeTimes(
   );
   return times;
 }
+
+const claimsIn = (
+  responses: ReadonlyMap<string, readonly number[]>,
+): readonly (readonly number[])[] => [...responses.values()].filter(({ length }) => length > 0);
 
 /** For static mirrors and hosts of earlier releases. Returns milliseconds, or NaN where a file has no time. */
 async function fetchLastModified(
