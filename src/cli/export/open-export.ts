@@ -90,7 +90,7 @@ async function openLink(link: string, flags: ExportFlags): Promise<Source> {
     throw usage(
       `${JSON.stringify(link)} is not a download link; to choose trees: smalti export DIR --tree NAME`,
     );
-  const { view, linked } = await openLinkTarget(link, flags);
+  const { view, linked } = await openLinkTarget(link, { ...flags, skipsDelay: true });
   const source = linkedSource(view, linked, { trees: flags.tree });
   for (const tree of source.trees ?? []) checkExportable(tree);
   return source;

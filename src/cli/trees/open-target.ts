@@ -30,7 +30,7 @@ export async function openTarget(argument: string, options: ReadOptions): Promis
 /** Like {@link openTarget}, for an argument that must be a link. */
 export async function openLinkTarget(
   argument: string,
-  options: ReadOptions,
+  options: ReadOptions & { readonly skipsDelay?: boolean },
 ): Promise<Required<OpenedTarget>> {
   const link = parseLink(argument);
   const mount = await trustLink(link, options);

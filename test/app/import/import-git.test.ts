@@ -52,6 +52,18 @@ describe("git import", () => {
     await git(at, "commit", "-q", "-m", "more");
   }
 
+  test("it refuses a source that has lost most of its references, unless that is allowed", async () => {
+    const [url, staging] = [await repository(), fresh("staging")];
+    const tags = Array.from({ length: 11 }, (_, i) => `v${i}`);
+    for (const tag of tags) await git(url, "tag", tag);
+    const source = await openSource({ kind: "git", url });
+    const references = join(await source.fetch(staging, { maxDelete: 0.5 }), "info/refs");
+    await git(url, "tag", "-d", ...tags);
+    await assert.rejects(source.fetch(staging, { maxDelete: 0.5 }), /lacks 11 of its 12/);
+    await source.fetch(staging, { maxDelete: 1 });
+    assert.doesNotMatch(await readFile(references, "utf8"), /tags/);
+  });
+
   /** Writes an object that `git` itself would refuse to create. */
   async function store(at: string, type: string, body: string | Buffer): Promise<string> {
     const bytes = Buffer.concat([

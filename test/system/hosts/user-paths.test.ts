@@ -231,17 +231,6 @@ describe("check follows the paths of users", () => {
       /its Content-Type is missing, and pip needs text\/html.* → .*mime.types/,
     ],
     [
-      "the time of an index does not advance",
-      /InRelease$/,
-      async ({ url, headers }, response) =>
-        void response
-          .writeHead(headers["if-modified-since"] ? 304 : 200, {
-            "last-modified": new Date(1000).toUTCString(),
-          })
-          .end(await (await fetch(`${net.host("r0").http}${url}`)).text()),
-      /InRelease: its Last-Modified, .* is before its Date/,
-    ],
-    [
       "a proxy drops queries",
       /\/head\?/,
       async (_, response) =>
@@ -381,6 +370,29 @@ describe("check follows the paths of users", () => {
     await net.host("w0").end();
     await net.host("w0").start();
     assert.match(stdout, new RegExp(`w0 names ${own} as its public URL`));
+  });
+
+  test("it warns if the time of an index does not advance", async (t) => {
+    play(
+      t,
+      on(/InRelease$/, async ({ url, headers }, response) => {
+        const labels = { "last-modified": new Date(1000).toUTCString() };
+        const text = await (await fetch(`${net.host("r0").http}${url}`)).text();
+        response.writeHead(headers["if-modified-since"] ? 304 : 200, labels).end(text);
+      }),
+    );
+    assert.match((await check()).text, /url-faulty.*its Last-Modified, .* is before its Date/);
+  });
+
+  test("it fails if npm is sent to a server that has another file", async (t) => {
+    const other = await serveFor(t, (_, response) => void response.end("<h1>Welcome</h1>"));
+    const dist = { tarball: `${other}/repo/@demo/thing/-/thing-1.0.0.tgz` };
+    const page = { "dist-tags": { latest: "1.0.0" }, versions: { "1.0.0": { dist } } };
+    play(
+      t,
+      on(/^\/repo\/@demo%2fthing$/, (_, response) => void response.end(JSON.stringify(page))),
+    );
+    assert.match((await check()).text, /downloads-fail.*it sends npm to/);
   });
 
   test("it warns of a limit on uploads", async (t) => {
@@ -596,6 +608,11 @@ describe("check follows the paths of users", () => {
       /index-refused: pip .* requests that project as own\/simple\/p-q/,
     ],
     [
+      "npm is too large to check",
+      { "p/index.json": packument({ note: "x".repeat(9e6) }), "p/-/p.tgz": "x" },
+      /index-unverified: npm .* own\/p: its page is too large/,
+    ],
+    [
       "npm has another hash",
       {
         "p/index.json": packument({ tarball: "http://a.example/p.tgz", integrity: "sha512-AA==" }),
@@ -786,7 +803,8 @@ describe("check follows the paths of users", () => {
     await net.host("w0").end();
     await put(join(large, ".volume"), "");
     await net.host("w0").start();
-    for (const tree of ["files", "huge"])
+    const pages = (await readdir(at())).filter((name) => name.startsWith("pages-"));
+    for (const tree of ["files", "huge", ...pages])
       await smalti(["blobs", "seed", at(tree)], { home: at("w0") });
     await smalti(["fsck", "--repair"], { home: at("w0") });
     await untilHealthy();

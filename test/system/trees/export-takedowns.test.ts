@@ -61,6 +61,24 @@ describe("a takedown reaches the web root and the hook", () => {
     await until(isClean(copy), 12_000, "the hook has run");
   });
 
+  test("although the server of a link with a waiting period lacks the past states", async (t) => {
+    let hasPast = true;
+    const server = await serveFor(t, (request, response) =>
+      hasPast || !/height/.test(request.url ?? "")
+        ? passOn(request, response, net().host("w0").http)
+        : response.writeHead(410).end(),
+    );
+    await publish("delayed", { leak: "delayed", file: "b" });
+    const link = `${server}/@-4s/delayed/#smalti=${(await net().host("w0").status()).group}`;
+    const run = () => net().run("export", at("delayed"), link, "--state", at("delayed-state"));
+    const isExported = () => existsSync(at("delayed", "delayed", "leak"));
+    await until(() => run().then(isExported), 30_000, "its waiting period ends");
+    await net().must("takedown", "delayed/leak", "--reason", "test");
+    hasPast = false;
+    await run();
+    assert.equal(isExported(), false);
+  });
+
   for (const follow of [false, true]) {
     test(`while the download of another tree hangs, with follow ${follow}`, async (t) => {
       const [name, stop] = [`slow${follow}`, new AbortController()];

@@ -43,6 +43,7 @@ const proxyCures: Readonly<Record<Failure["kind"], string>> = {
     "make the proxy pass that path to the host, and leave bodies and their Content-Encoding alone (nginx: no root, sub_filter, gunzip or charset); if it has a cache, purge that",
   slow: "raise the bandwidth limit of the proxy (nginx: limit_rate), or check the link to it",
   intermittent: intermittentCure,
+  doubtful: "make the proxy pass Last-Modified on, and correct the clocks (see: smalti clock)",
   unfollowed: "try that download with curl -L",
   address:
     "set [http] external of that host to the URL that users request, and restart it; correct the redirects of its proxy",

@@ -277,7 +277,7 @@ async function contentFindings(
     probed("the pages for npm and pip", async () =>
       pageFindings(
         state,
-        (await surveyed).targets,
+        await surveyed,
         named.flatMap(({ url, report }) => (report ? url : [])),
       ),
     ),

@@ -29,10 +29,14 @@ export interface PageRequest {
   readonly path: string;
 }
 
-/** Returns the target for a page, unless that is absent or too large, and the redirect that leads to it. */
-export async function pageTargets(state: Certified, page: PageRequest): Promise<readonly Target[]> {
+/** Returns the target for a page, unless that is absent, and the redirect that leads to it; `undefined` if it is too large. */
+export async function pageTargets(
+  state: Certified,
+  page: PageRequest,
+): Promise<readonly Target[] | undefined> {
   const file = await entryAt(state, storedPath(page));
-  if (file?.kind !== "file" || file.size > wholeBytesMax / 2) return [];
+  if (file?.kind !== "file") return [];
+  if (file.size > wholeBytesMax / 2) return undefined;
   const compare = (served: Buffer, type: string): Promise<string | undefined> =>
     page.kind === "packument"
       ? packumentDifference(state, { ...page, file }, served)

@@ -29,7 +29,7 @@ export interface Failure {
   /**
    * `transfer`: there is no complete response. `status`: an error. `stale`: an earlier state. `altered`: other bytes.
    * `address`: it sends the client to an address that does not work. `unfollowed`: to one that must not be tried.
-   * `intermittent`: the same request also succeeds.
+   * `intermittent`: the same request also succeeds. `doubtful`: it may fail for a client that has an earlier copy.
    */
   readonly kind:
     | "transfer"
@@ -39,7 +39,8 @@ export interface Failure {
     | "slow"
     | "address"
     | "unfollowed"
-    | "intermittent";
+    | "intermittent"
+    | "doubtful";
   /** It begins with the system's error code or the HTTP status, if there is one. */
   readonly detail: string;
   /** The error code, if a host wrote the response. */
@@ -71,7 +72,7 @@ export const isWithheld = ({ detail, hostCode }: Failure): boolean =>
 
 /** Whether users cannot download at all. */
 export const isOutage = ({ kind }: Failure): boolean =>
-  kind !== "slow" && kind !== "intermittent" && kind !== "unfollowed";
+  !["slow", "intermittent", "unfollowed", "doubtful"].includes(kind);
 
 /** No update makes a proxy refuse a path or break a transfer, or explains a response from an earlier height. */
 export function mayFollowFromUpdate(failure: Failure, surveyed: number): boolean {
@@ -302,7 +303,7 @@ async function judgeFileTime(
   const again = { ...headersFor(target), "if-modified-since": modified };
   const { status } = await getAsUser(url, { bytesMax: 0, headers: again });
   const detail = `its Last-Modified, ${modified}, is before its Date, so apt may keep an earlier copy`;
-  return status === 304 ? { kind: "stale", detail } : undefined;
+  return status === 304 ? { kind: "doubtful", detail } : undefined;
 }
 
 /** Judges a body that is wrong, or was not read to its end. */
@@ -343,9 +344,10 @@ async function judgeTarballUrl(
   { url }: Source,
   { path }: PageTarget,
 ): Promise<Failure | undefined> {
-  const { versions } = parseLeniently(page.toString());
+  const { versions, "dist-tags": tags } = parseLeniently(page.toString());
   if (versions === undefined && !page.toString("latin1", 0, 1).startsWith("{")) return otherPage;
-  const [manifest] = Object.values(Object(versions));
+  const listed = new Map(Object.entries(Object(versions)));
+  const manifest = listed.get(Object(tags).latest) ?? listed.values().next().value;
   const tarball: unknown = Object(Object(manifest).dist).tarball;
   if (typeof tarball === "string" && !URL.canParse(tarball))
     return { kind: "address", detail: "its addresses are relative, which npm cannot use" };
@@ -372,16 +374,25 @@ async function judgeOtherAddress(
       getAsUser(one, request).catch(() => undefined),
     ),
   );
-  const digests = new Set(
-    [response, ownCopy].flatMap((one) => (one?.status === 200 && one.digest) || []),
-  );
-  if (response?.status === 200 && digests.size < 2) return undefined;
+  // The other probes report a tarball that this server lacks too.
+  const isRight = ownCopy?.status === 200 ? response && isSameFile(response, ownCopy) : response;
+  if (isRight) return undefined;
   // A host names its public URL also to those who reach it on its own port.
   const isOnOwnPort =
     other.hostname !== own.hostname && /^(localhost|127\.|\[::1)/.test(own.hostname);
   return response === undefined && isOnOwnPort
     ? { kind: "unfollowed", detail: `${detail}, which was not reached from here` }
     : { kind: "address", detail };
+}
+
+/** Of a large file, only the stated length and the beginning are known. */
+function isSameFile(one: UserResponse, other: UserResponse): boolean {
+  if (one.status !== other.status) return false;
+  if (one.digest && other.digest) return one.digest === other.digest;
+  const [length, otherLength] = [one, other].map(({ headers }) => headers["content-length"]);
+  const common = Math.min(one.start.length, other.start.length);
+  const isSameStart = one.start.subarray(0, common).equals(other.start.subarray(0, common));
+  return isSameStart && (!length || !otherLength || length === otherLength);
 }
 
 /** Returns the finding for a failure that does not show whether users can download. */

@@ -16,7 +16,7 @@ import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { type Fault, plain, readFile, worstFinding } from "./index-file.ts";
 import { shuffled } from "./index-search.ts";
-import type { Target } from "./targets.ts";
+import type { Survey } from "./survey.ts";
 
 /** The files of a page that are looked up, and those that are read for a hash that trees do not have. */
 const max = { files: 50, read: 2 };
@@ -35,10 +35,14 @@ interface Named {
 /** Reports the pages among the targets whose files are missing, or have other hashes. `urls` serve the trees. */
 export async function pageFindings(
   state: Certified,
-  targets: readonly Target[],
+  { targets, largePages }: Survey,
   urls: readonly string[],
 ): Promise<readonly HealthFinding[]> {
-  const findings: HealthFinding[] = [];
+  const findings = largePages.flatMap(({ kind, path }) =>
+    worstFinding({ tool: kind === "project" ? "pip" : "npm", path }, [
+      { level: "unverified", why: "its page is too large to check", next: "install that package" },
+    ]),
+  );
   for (const { kind, path } of targets.filter((target) => !("via" in target)))
     if (kind === "packument")
       findings.push(...(await judge(state, ["npm", `${path}/index.json`], tarballsOf)));

@@ -1,5 +1,6 @@
 import { messageOf } from "../../../core/base/index.ts";
 import { isPlainTreeName, noticesTree } from "../../../core/mirror/index.ts";
+import { isFromPastEpoch } from "../../../core/proof/index.ts";
 import {
   conclusion,
   curesOfAddress,
@@ -110,14 +111,15 @@ async function contentFindings(probe: Probe): Promise<readonly HealthFinding[]> 
   const { mirror, own, newest, tree, names, coverage } = probe;
   // Without a writer, the published keys must do, as they do for the mirror's users.
   const rules = await certifiedRules(newest.trust, own.client.servers).catch(() => []);
-  const { targets, indices } = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
+  const surveyed = await survey(own, { trees: tree ? [tree] : mirror.trees, rules });
+  const { targets, indices } = surveyed;
   const linked = await linkTarget(own, { mirror: mirror.url, names: names ?? [] });
   if (tree === undefined) await noteUnexported(mirror, newest, coverage);
   // An exporter keeps deleted files for a while.
   const wanted = [...linked.targets, ...targets.filter(({ kind }) => kind !== "deleted")];
   const ofIndices = [
     ...(await indexFindings({ ...own, rules }, indices, names ? coverage : emptyCoverage())),
-    ...(await pageFindings(own, wanted, [mirror.url])),
+    ...(await pageFindings(own, surveyed, [mirror.url])),
   ];
   return [
     ...linked.findings,
@@ -168,6 +170,10 @@ async function proofFindings(
   targets: readonly Target[],
 ): Promise<readonly HealthFinding[]> {
   const [{ trust }, servers] = [probe.newest, [probe.mirror.url]];
+  if (isFromPastEpoch(trust.network, probe.mirror.head)) {
+    const why = `the state of ${probe.mirror.url} is from before epoch ${trust.network.epoch}, so verifying clients that know that epoch refuse it`;
+    return [conclusion("mirror-behind", why, laggingCure, probe.mirror.url)];
+  }
   const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
   // The first one is that of the link.
   const [first, ...others] = targets.filter(({ kind }) => kind === "file");

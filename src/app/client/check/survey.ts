@@ -30,6 +30,8 @@ import {
 export interface Survey {
   readonly targets: readonly Target[];
   readonly indices: IndexSearch;
+  /** The chosen pages that are too large to be targets. */
+  readonly largePages: readonly PageRequest[];
 }
 
 /** Directory nodes that are read at each level. */
@@ -114,11 +116,12 @@ export async function survey(
     await searchIndices(state, trees),
     rules,
   );
+  const ofPages = await Promise.all(pages.items.map((page) => pageTargets(state, page)));
   const all = [
     ...ofIndices,
     ...(await Promise.all(links.items.map((link) => throughLink(state, link)))).flat(),
     ...(await recentChanges(state)).filter(({ path }) => isChosen(path)),
-    ...(await Promise.all(pages.items.map((page) => pageTargets(state, page)))).flat(),
+    ...ofPages.flatMap((found) => found ?? []),
     ...[small, large].flatMap(({ items }) => items),
   ];
   const notices = await viewOfState(state.client, state.head).notices();
@@ -130,7 +133,7 @@ export async function survey(
       (await notices.covering(storedPath(target), target.file.digest)).length === 0
     )
       targets.push(await withChunks(state, target));
-  return { targets, indices };
+  return { targets, indices, largePages: pages.items.filter((_, i) => !ofPages[i]) };
 }
 
 /** Returns a file that a request reaches through a link. A copy of an export may lack the links. */

@@ -72,6 +72,7 @@ export async function importOnce(
 ): Promise<void> {
   const { warn } = session;
   const { keep: isKeeping = false, add: isAdding = false, observers } = options;
+  const maxDelete = options.maxDelete ?? defaultMaxDelete;
   const login = spec.login?.password ? spec.login : await netrcLogin(spec, options);
   const source = await openSource(
     { ...spec, login, also: options.also },
@@ -96,7 +97,7 @@ export async function importOnce(
     else for (const one of fetched.absences) skipAbsent(one, options, warn);
   };
   const send = async (directory: string, terms: ImportTerms): Promise<void> => {
-    refuseOutage([...outcomes.values()], options.maxDelete ?? defaultMaxDelete);
+    refuseOutage([...outcomes.values()], maxDelete);
     if (!isAdding) return session.publish(directory, terms);
     return session.merge({ directory, packages: [...packages.values()], isKeeping }, terms);
   };
@@ -116,7 +117,15 @@ export async function importOnce(
       return session.withProgress((shown) =>
         source.fetch(
           staging,
-          { ...shown, ...progress, filter, isAdding, onPackage, onOmitted: omissions.add },
+          {
+            ...shown,
+            ...progress,
+            filter,
+            isAdding,
+            maxDelete,
+            onPackage,
+            onOmitted: omissions.add,
+          },
           published,
         ),
       );

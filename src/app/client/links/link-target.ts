@@ -17,6 +17,12 @@ interface LinkTarget {
   readonly path: string;
 }
 
+/** How a link is resolved. */
+export interface TargetOptions extends ViewOptions {
+  /** Whether the caller applies the link's waiting period itself, and needs only the newest state for now. */
+  readonly skipsDelay?: boolean;
+}
+
 /** As many as a host follows. */
 const symlinksMax = 8;
 
@@ -24,17 +30,14 @@ const symlinksMax = 8;
 export async function resolveTarget(
   client: MirrorClient,
   { link, mount }: { readonly link: Link; readonly mount: Mount },
-  { height, ignoreTakedowns }: ViewOptions,
+  { height, ignoreTakedowns, skipsDelay }: TargetOptions,
 ): Promise<VerifiedView> {
   refuseUnstatedPrefix(link, mount);
   const [first = "", ...rest] = mount.names;
   const isPinned = first.startsWith("@");
   const named = (isPinned ? rest : mount.names).join("/");
-  const state = await selectState(
-    client,
-    named,
-    isPinned ? await resolvePin(client, first.slice(1)) : { height },
-  );
+  const pin = isPinned ? await resolvePin(client, first.slice(1)) : { height };
+  const state = await selectState(client, named, skipsDelay && "periodMs" in pin ? {} : pin);
   const { head } = state;
   if ((height ?? head.height) !== head.height)
     throw new ConfigError(

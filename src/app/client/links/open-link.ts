@@ -10,9 +10,9 @@ import {
   MarkFile,
   MirrorClient,
 } from "../verify/index.ts";
-import type { VerifiedView, ViewOptions } from "../view/index.ts";
+import type { VerifiedView } from "../view/index.ts";
 import { findMirror, type LinkedMirror, serversFor } from "./find-mirror.ts";
-import { resolveTarget } from "./link-target.ts";
+import { resolveTarget, type TargetOptions } from "./link-target.ts";
 import { parseLink } from "./parse-link.ts";
 
 /** How a link is verified. */
@@ -54,7 +54,7 @@ export async function openLink(url: string, options: LinkOptions = {}): Promise<
 export async function openLinkView(
   url: string,
   { stateDirectory, ...freshness }: LinkOptions,
-  options: ViewOptions = {},
+  options: TargetOptions = {},
 ): Promise<{ readonly mount: LinkedMirror; readonly view: VerifiedView }> {
   const link = parseLink(url);
   if (link.identity === undefined)

@@ -35,13 +35,13 @@ export async function fetchChangeTimes(
 ): Promise<ReadonlyMap<string, number>> {
   const { client, head, tree } = source;
   const times = new Map<string, number>();
-  let { servers } = client;
+  const { servers } = client;
   await forEachConcurrent(
     batchesOf(all, changeTimesPathsMax),
     concurrentRequests,
     async (paths) => {
       const body = JSON.stringify({ tree, height: head.height, paths });
-      const { responses, silent } = await fanOut<string, readonly number[]>({
+      const { responses } = await fanOut<string, readonly number[]>({
         selector: new OrderedSelector(servers, { atOnce: servers.length }),
         // A static mirror makes no claim, but shows that the others need not be awaited for long.
         request: (server, { signal }) =>
@@ -52,7 +52,6 @@ export async function fetchChangeTimes(
           }),
         graceMs: (all) => (2 * claimsIn(all).length > servers.length ? graceMs.most : graceMs.few),
       });
-      servers = servers.filter((server) => !silent.includes(server));
       const replies = claimsIn(responses);
       const claims = replies.length > 0 ? replies : [await fetchLastModified(source, paths)];
       for (const [i, path] of paths.entries()) {

@@ -55,11 +55,13 @@ export async function exportWebRoot(
 async function withLinkedSource(options: WebRootLinkOptions): Promise<WebRootExportOptions> {
   const { link, directory, stateDirectory, maxAgeS, logWitnesses } = options;
   checkWebRoot(directory, { state: stateDirectory });
-  const { view, mount } = await openLinkView(link, {
-    stateDirectory,
-    logWitnesses,
-    ...(maxAgeS === undefined ? {} : { maxAgeS }),
-  });
+  const freshness = { logWitnesses, ...(maxAgeS === undefined ? {} : { maxAgeS }) };
+  // A takedown must not wait for the past states, which the servers may lack.
+  const { view, mount } = await openLinkView(
+    link,
+    { stateDirectory, ...freshness },
+    { skipsDelay: true },
+  );
   return { ...options, ...linkedSource(view, mount, options) };
 }
 

@@ -100,7 +100,10 @@ export class Exporter {
   /** Runs until the signal aborts. A failing hook, or a stalled tree, does not delay the other updates. */
   follow(): Promise<never> {
     const update = this.#withBackoff(() => this.#update());
-    const announce = this.#withBackoff(() => this.#announce());
+    const announce = this.#withBackoff(
+      () => this.#announce(),
+      () => this.#hook.hasNewTakedown,
+    );
     const retryStalled = this.#withBackoff(async () => {
       if (this.#stalled.size === 0) return;
       this.#stalled.clear();
@@ -308,12 +311,12 @@ export class Exporter {
     await (this.#written ? this.#hook.announce(this.#written) : this.#hook.announceTakedown(0));
   }
 
-  /** Wraps work so that it is skipped for a growing time after transient failures. */
-  #withBackoff(work: () => Promise<unknown>): () => Promise<void> {
+  /** Wraps work so that it is skipped for a growing time after transient failures, unless it is urgent. */
+  #withBackoff(work: () => Promise<unknown>, isUrgent = (): boolean => false): () => Promise<void> {
     let pauseMs = pollMs;
     let dueMs = 0;
     return async () => {
-      if (performance.now() < dueMs) return;
+      if (performance.now() < dueMs && !isUrgent()) return;
       try {
         await work();
         pauseMs = pollMs;

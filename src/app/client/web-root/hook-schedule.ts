@@ -19,6 +19,7 @@ export class HookSchedule {
   /** The number of removals by notices so far, and of those that a successful run has seen. */
   #takedowns: number;
   #announcedTakedowns = 0;
+  #attemptedTakedowns = 0;
 
   constructor(deps: HookDeps) {
     this.#deps = deps;
@@ -27,6 +28,11 @@ export class HookSchedule {
 
   get hasTakedown(): boolean {
     return this.#takedowns > this.#announcedTakedowns;
+  }
+
+  /** Whether a notice has arrived since the hook last began. */
+  get hasNewTakedown(): boolean {
+    return this.#takedowns > this.#attemptedTakedowns;
   }
 
   noteTakedown(): void {
@@ -60,6 +66,7 @@ export class HookSchedule {
   async #run(height: number, reason: "update" | "lease"): Promise<void> {
     const { hook, directory, signal } = this.#deps;
     const seen = this.#takedowns;
+    this.#attemptedTakedowns = seen;
     const variables = {
       SMALTI_EXPORT_DIR: directory,
       SMALTI_EXPORT_HEIGHT: `${height}`,

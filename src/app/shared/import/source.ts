@@ -98,6 +98,8 @@ export interface ImportProgress {
   readonly onPackage?: ((fetched: FetchedPackage) => void) | undefined;
   /** Whether the result is merged into a repository, whose indices replace those of the source. */
   readonly isAdding?: boolean;
+  /** The share of a git repository's references that may disappear at once. Default: all. */
+  readonly maxDelete?: number;
   readonly onFile?: (path: string) => void;
   readonly onBytes?: (bytes: number) => void;
   /** Reports a peculiarity of the archive that the user cannot change. */

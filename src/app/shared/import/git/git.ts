@@ -73,6 +73,7 @@ export class GitSource implements Source {
     const { isDumb } = await syncClone(clone, this.#origin);
     for (const text of await findExternalContent(clone)) progress.onNote?.(text);
     const published = join(work, "repository");
+    await refuseLostReferences({ from: clone, to: published }, progress.maxDelete ?? 1);
     const packs = (await listPacks(clone)).map(({ name }) => name);
     for (const path of [...metadataFiles, ...packFiles(packs)]) {
       if (await isCopied(join(clone, path), join(published, path))) continue;
@@ -92,6 +93,28 @@ export class GitSource implements Source {
     const remote = await syncClone(clone, this.#origin);
     return compare(claims, content, { clone, remote, origin: this.#origin });
   }
+}
+
+/** References lie in a few files, so the limit on deleted files does not notice a list of them that was cut off. */
+async function refuseLostReferences(
+  { from, to }: { readonly from: string; readonly to: string },
+  share: number,
+): Promise<void> {
+  const namesIn = async (directory: string): Promise<ReadonlySet<string>> => {
+    const path = join(directory, "info/refs");
+    const text = existsSync(path) ? await readFile(path, "latin1") : "";
+    return new Set(
+      parseReferences(text, "\t")
+        .keys()
+        .filter((name) => !name.endsWith("^{}")),
+    );
+  };
+  const [before, now] = [await namesIn(to), await namesIn(from)];
+  const lost = before.difference(now).size;
+  if (lost > share * before.size && (lost > deletionsAlwaysAllowed || now.size === 0))
+    throw new SourceError(
+      `the repository lacks ${lost} of its ${before.size} branches and tags, and may be failing; if they were deleted, add --max-delete 100%`,
+    );
 }
 
 const isPackFile = (path: string): boolean => /\.(pack|idx)$/.test(path);
