@@ -134,7 +134,24 @@ describe("check follows the paths of users", () => {
 
   const status = (code: number) => (_: IncomingMessage, response: ServerResponse) =>
     void response.writeHead(code).end();
+  type Packument = { versions: Record<string, { dist: object }> };
+  const editedPage =
+    (edit: (page: Packument) => object) =>
+    async ({ url }: IncomingMessage, response: ServerResponse) => {
+      const page = await (await fetch(`${net.host("r0").http}${url}/`)).json();
+      response.end(JSON.stringify(edit(page as Packument)));
+    };
+  const withDist = (fields: object) => (page: Packument) => {
+    for (const { dist } of Object.values(page.versions)) Object.assign(dist, fields);
+    return page;
+  };
   const faults = [
+    [
+      "a page for npm has the hash of an earlier build",
+      /^\/repo\/@demo%2fthing$/,
+      editedPage(withDist({ integrity: "sha512-AA==" })),
+      /describes version 1.0.0 otherwise/,
+    ],
     [
       "large files get 503",
       /^\/files\/large/,
@@ -204,7 +221,7 @@ describe("check follows the paths of users", () => {
     [
       "a page for npm has old tags",
       /^\/repo\/@demo%2fthing$/,
-      (_, response) => void response.end('{"dist-tags":{},"versions":{"1.0.0":{}}}'),
+      editedPage((page) => ({ ...page, "dist-tags": {} })),
       /it has other tags/,
     ],
     [
@@ -246,12 +263,7 @@ describe("check follows the paths of users", () => {
     [
       "npm is sent to another address",
       /^\/repo\/@demo%2fthing$/,
-      (_, response) => {
-        const dist = { tarball: "http://127.0.0.1:1/repo/@demo/thing/-/thing-1.0.0.tgz" };
-        response.end(
-          JSON.stringify({ "dist-tags": { latest: "1.0.0" }, versions: { "1.0.0": { dist } } }),
-        );
-      },
+      editedPage(withDist({ tarball: "http://127.0.0.1:1/repo/@demo/thing/-/thing-1.0.0.tgz" })),
       /sends npm to http:\/\/127.0.0.1:1.* → set \[http\] external/,
     ],
     [
@@ -386,13 +398,9 @@ describe("check follows the paths of users", () => {
 
   test("it fails if npm is sent to a server that has another file", async (t) => {
     const other = await serveFor(t, (_, response) => void response.end("<h1>Welcome</h1>"));
-    const dist = { tarball: `${other}/repo/@demo/thing/-/thing-1.0.0.tgz` };
-    const page = { "dist-tags": { latest: "1.0.0" }, versions: { "1.0.0": { dist } } };
-    play(
-      t,
-      on(/^\/repo\/@demo%2fthing$/, (_, response) => void response.end(JSON.stringify(page))),
-    );
-    assert.match((await check()).text, /downloads-fail.*it sends npm to/);
+    const tarball = `${other}/repo/@demo/thing/-/thing-1.0.0.tgz`;
+    play(t, on(/^\/repo\/@demo%2fthing$/, editedPage(withDist({ tarball }))));
+    assert.match((await check()).text, /downloads-fail.*it sends npm to .*not the published ones/);
   });
 
   test("it warns of a limit on uploads", async (t) => {

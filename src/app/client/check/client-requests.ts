@@ -10,7 +10,7 @@ import { type Index, isRpmDirectory, readIndex } from "./index-file.ts";
 import { type IndexSearch, interleaved, shuffled, treeOf } from "./index-search.ts";
 import { containsKey } from "./index-signature.ts";
 import { packumentDifference } from "./packuments.ts";
-import { type File, storedPath, type Target, wholeBytesMax } from "./targets.ts";
+import { type File, servedFile, storedPath, type Target, wholeBytesMax } from "./targets.ts";
 
 /** What is downloaded for all indices together. */
 const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };
@@ -41,7 +41,7 @@ export async function pageTargets(
     page.kind === "packument"
       ? packumentDifference(state, { ...page, file }, served)
       : projectDifference(state, { ...page, file }, { served, type });
-  const target = { ...page, file, compare };
+  const target = { ...page, file, compare, fileAt: (path: string) => servedFile(state, path) };
   const via = await redirectTo(state, page);
   return via ? [target, { ...target, via }] : [target];
 }

@@ -19,9 +19,8 @@ import { parseJsonObject } from "../../shared/http/index.ts";
 import { parseLeniently } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
 import { headersFor } from "./client-headers.ts";
-import { requestedPath, type Target, wholeBytesMax } from "./targets.ts";
+import { type FileTarget, requestedPath, type Target, wholeBytesMax } from "./targets.ts";
 
-type FileTarget = Extract<Target, { readonly kind: "file" | "deleted" }>;
 type PageTarget = Extract<Target, { readonly kind: "project" | "packument" }>;
 
 /** What is wrong with a response. */
@@ -207,8 +206,10 @@ async function judgeResponse(
 ): Promise<Failure | undefined> {
   switch (target.kind) {
     case "file":
-    case "deleted":
       return judge(response, target) ?? judgeFileTime(response, target);
+    case "deleted":
+      // The other server may be an export, which keeps deleted files for a while.
+      return caveatOf(response, source, target) ? undefined : judge(response, target);
     case "key":
       return judgeStatus(response) ?? (target.accepts(response.start) ? undefined : otherPage);
     case "absent":
@@ -295,7 +296,7 @@ async function judgeFileTime(
   { url, headers, start }: UserResponse,
   target: FileTarget,
 ): Promise<Failure | undefined> {
-  if (target.kind !== "file" || !/\/(In)?Release$/.test(target.path)) return undefined;
+  if (!/\/(In)?Release$/.test(target.path)) return undefined;
   const [, date = ""] = /^Date: *(.+)$/m.exec(start.toString("latin1", 0, 4096)) ?? [];
   const [dateMs, modified] = [Date.parse(date), headers["last-modified"] ?? ""];
   // The probe of indices reports a date in the future.
@@ -342,57 +343,51 @@ function hasWrongChunk(start: Buffer, chunks: Uint8Array = new Uint8Array(0)): b
 async function judgeTarballUrl(
   page: Buffer,
   { url }: Source,
-  { path }: PageTarget,
+  { path, fileAt }: PageTarget,
 ): Promise<Failure | undefined> {
   const { versions, "dist-tags": tags } = parseLeniently(page.toString());
   if (versions === undefined && !page.toString("latin1", 0, 1).startsWith("{")) return otherPage;
   const listed = new Map(Object.entries(Object(versions)));
-  const manifest = listed.get(Object(tags).latest) ?? listed.values().next().value;
-  const tarball: unknown = Object(Object(manifest).dist).tarball;
-  if (typeof tarball === "string" && !URL.canParse(tarball))
+  const addresses = [listed.get(Object(tags).latest), ...listed.values()]
+    .map((manifest): unknown => Object(Object(manifest).dist).tarball)
+    .filter((address) => typeof address === "string");
+  // A version that was imported without its file keeps the address of its registry.
+  const tarball = addresses.find(
+    (one) => !URL.canParse(one) || decodePercent(one).includes(`/${path}/-/`),
+  );
+  if (tarball === undefined) return undefined;
+  if (!URL.canParse(tarball))
     return { kind: "address", detail: "its addresses are relative, which npm cannot use" };
-  // A package that was imported without its files keeps the address of its registry.
-  const plain = typeof tarball === "string" ? decodePercent(tarball) : "";
-  if (typeof tarball !== "string" || !plain.includes(`/${path}/-/`)) return undefined;
+  const plain = decodePercent(tarball);
   const base = plain.slice(0, plain.lastIndexOf(`/${path}/-/`));
   if (base === decodePercent(url)) return undefined;
-  return judgeOtherAddress({ base, tarball, path: plain.slice(base.length + 1) }, url);
+  // The probe of pages reports a tarball that is not published.
+  const target = await fileAt(plain.slice(base.length + 1));
+  return target && judgeOtherAddress({ base, tarball }, target, url);
 }
 
 /** Judges whether the users of `url` can download a tarball from another base URL. */
 async function judgeOtherAddress(
-  { base, tarball, path }: Readonly<Record<"base" | "tarball" | "path", string>>,
+  { base, tarball }: Readonly<Record<"base" | "tarball", string>>,
+  target: FileTarget,
   url: string,
 ): Promise<Failure | undefined> {
   const detail = `it sends npm to ${oneLine(base, 200)}`;
   const [other, own] = [URL.parse(base), new URL(url)];
   if (other === null || (own.protocol === "https:" && other.protocol !== "https:"))
     return { kind: "address", detail };
-  const request = { bytesMax: wholeBytesMax, budgetMs: large.budgetMs, chosenBy: url };
-  const [response, ownCopy] = await Promise.all(
-    [tarball, `${url}/${encodePath(path)}`].map((one) =>
-      getAsUser(one, request).catch(() => undefined),
-    ),
+  const response = await getAsUser(tarball, { ...requestFor(target), chosenBy: url }).catch(
+    () => undefined,
   );
-  // The other probes report a tarball that this server lacks too.
-  const isRight = ownCopy?.status === 200 ? response && isSameFile(response, ownCopy) : response;
-  if (isRight) return undefined;
+  const failure = response && judge(response, target);
+  if (response)
+    return failure && { ...failure, kind: "address", detail: `${detail}: ${failure.detail}` };
   // A host names its public URL also to those who reach it on its own port.
   const isOnOwnPort =
     other.hostname !== own.hostname && /^(localhost|127\.|\[::1)/.test(own.hostname);
-  return response === undefined && isOnOwnPort
+  return isOnOwnPort
     ? { kind: "unfollowed", detail: `${detail}, which was not reached from here` }
     : { kind: "address", detail };
-}
-
-/** Of a large file, only the stated length and the beginning are known. */
-function isSameFile(one: UserResponse, other: UserResponse): boolean {
-  if (one.status !== other.status) return false;
-  if (one.digest && other.digest) return one.digest === other.digest;
-  const [length, otherLength] = [one, other].map(({ headers }) => headers["content-length"]);
-  const common = Math.min(one.start.length, other.start.length);
-  const isSameStart = one.start.subarray(0, common).equals(other.start.subarray(0, common));
-  return isSameStart && (!length || !otherLength || length === otherLength);
 }
 
 /** Returns the finding for a failure that does not show whether users can download. */

@@ -3,8 +3,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { parseLeniently, tarballName } from "../../shared/repository-layout/index.ts";
 import { fetchWhole } from "../verify/index.ts";
-import { type Certified, entryAt } from "./certified.ts";
-import { type File, isCurrent } from "./targets.ts";
+import type { Certified } from "./certified.ts";
+import { type File, servedFile } from "./targets.ts";
 
 /** A page that lacks more versions than this is not examined further. */
 const omittedMax = 1000;
@@ -25,6 +25,10 @@ export async function packumentDifference(
   const [wanted, listed] = [versionsOf(certified), versionsOf(served)];
   const extra = listed.keys().find((version) => !wanted.has(version));
   if (extra !== undefined) return `it still lists version ${extra}`;
+  const [changed] =
+    listed.entries().find(([version, one]) => !isSameVersion(one, wanted.get(version))) ?? [];
+  if (changed !== undefined)
+    return `it describes version ${changed} otherwise than the published page`;
   const omitted = [...wanted].filter(([version]) => !listed.has(version));
   for (const [version, manifest] of omitted.slice(0, omittedMax))
     if (await isServed(state, path, manifest)) return `it does not list version ${version}`;
@@ -34,9 +38,16 @@ export async function packumentDifference(
   return hasTags ? undefined : "it has other tags than the published page";
 }
 
+function isSameVersion(...manifests: readonly [unknown, unknown]): boolean {
+  const [one, other] = manifests.map((manifest) => ({
+    ...Object(manifest),
+    dist: { ...Object(Object(manifest).dist), tarball: undefined },
+  }));
+  return isDeepStrictEqual(one, other);
+}
+
 /** An export omits a version whose tarball is not in the tree, or is taken down. */
 async function isServed(state: Certified, directory: string, manifest: unknown): Promise<boolean> {
   const path = `${directory}/-/${tarballName(Object(Object(manifest).dist).tarball)}`;
-  const file = await entryAt(state, path);
-  return file?.kind === "file" && isCurrent(state, { kind: "file", path, file });
+  return (await servedFile(state, path)) !== undefined;
 }

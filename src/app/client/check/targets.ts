@@ -5,18 +5,20 @@ import { type Certified, entryAt } from "./certified.ts";
 
 export type File = Extract<Leaf, { kind: "file" }>;
 
+/** A request for a file. `deleted`: the file that the path had until recently. */
+export interface FileTarget {
+  readonly kind: "file" | "deleted";
+  readonly path: string;
+  readonly file: File;
+  /** The digests of its chunks, which verify a download that is not read to its end. */
+  readonly chunks?: Uint8Array | undefined;
+  /** Whether a whole repository is unusable without it, or the user has asked about it. */
+  readonly isRequired?: boolean;
+}
+
 /** Something that users request. The path begins with the tree. */
 export type Target =
-  /** `deleted`: the file that the path had until recently. */
-  | {
-      readonly kind: "file" | "deleted";
-      readonly path: string;
-      readonly file: File;
-      /** The digests of its chunks, which verify a download that is not read to its end. */
-      readonly chunks?: Uint8Array | undefined;
-      /** Whether a whole repository is unusable without it, or the user has asked about it. */
-      readonly isRequired?: boolean;
-    }
+  | FileTarget
   /** A file that clients try first, and that does not exist. */
   | { readonly kind: "absent"; readonly path: string }
   /** A key that hosts generate. */
@@ -29,9 +31,18 @@ export type Target =
       readonly file: File;
       /** Another path that hosts redirect to the page. */
       readonly via?: string;
+      /** Looks up a file that the page names; `undefined` unless it should be served. */
+      readonly fileAt: (path: string) => Promise<FileTarget | undefined>;
       /** Returns why the client cannot use a served page of that media type. */
       readonly compare: (served: Buffer, type: string) => Promise<string | undefined>;
     };
+
+/** Returns the target for a file, unless that is absent or taken down. */
+export async function servedFile(state: Certified, path: string): Promise<FileTarget | undefined> {
+  const file = await entryAt(state, path);
+  const target = file?.kind === "file" ? ({ kind: "file", path, file } as const) : undefined;
+  return target && (await isCurrent(state, target)) ? target : undefined;
+}
 
 /** Larger files are not read to their end, bytes. */
 export const wholeBytesMax: number = 16 * 1024 * 1024;

@@ -95,7 +95,10 @@ async function compare(
 ): Promise<BrokenPath> {
   const url = ownUrlOf(host);
   const isReachable = url && url !== host.url && (await reportAt(url, host.report.nodeKey));
-  const direct = isReachable ? { url, failure: await request({ url, height }, target) } : undefined;
+  const own = isReachable ? await request({ url, height }, target) : undefined;
+  // On its own port too, a host sends npm to its public URL, whose fault is known.
+  const isOfProxy = own?.kind === "address" && failure.kind !== "address";
+  const direct = isReachable ? { url, failure: isOfProxy ? undefined : own } : undefined;
   return explain(host, { target, failure, direct, isDirect: url === host.url });
 }
 
@@ -137,7 +140,8 @@ function explain(host: PublicHost, { target, failure, direct, isDirect }: Compar
   const comparison = direct
     ? `; on the own port of ${host.name}, ${direct.url}, it ${direct.failure ? `fails too: ${direct.failure.detail}` : "works"}`
     : "";
-  const isLarge = target?.kind === "file" && target.file.size > limits.packedBlobBytesMax;
+  const isLarge =
+    target !== undefined && "file" in target && target.file.size > limits.packedBlobBytesMax;
   const usesSendfile = host.report.health?.usesSendfile === true;
   return {
     host,
