@@ -403,6 +403,12 @@ describe("check follows the paths of users", () => {
     assert.match((await check()).text, /downloads-fail.*it sends npm to .*not the published ones/);
   });
 
+  test("it warns if npm is sent to a registry for a tarball that the tree has", async (t) => {
+    const tarball = "http://127.0.0.1:1/@demo/thing/-/thing-1.0.0.tgz";
+    play(t, on(/^\/repo\/@demo%2fthing$/, editedPage(withDist({ tarball }))));
+    assert.match((await check()).text, /url-faulty.*although the tree has that tarball.*external/);
+  });
+
   test("it warns of a limit on uploads", async (t) => {
     play(
       t,

@@ -12,10 +12,14 @@ export const rateLimitCure: string = `raise the rate and connection limits of th
 
 const intermittentCure = `if several servers share that URL, check each of them; ${rateLimitCure}`;
 
+const proxyAddressCure =
+  "set [http] external of that host to the URL that users request, and restart it; correct the redirects of its proxy";
+
 const typeCure =
   "send that page with its own Content-Type, and index.html as text/html (nginx: include mime.types)";
 
 const proxyCuresByDetail: Cures = [
+  [/^it sends npm to/, proxyAddressCure],
   [/^its Content-Type/, typeCure],
   [
     /^the query/,
@@ -45,8 +49,7 @@ const proxyCures: Readonly<Record<Failure["kind"], string>> = {
   intermittent: intermittentCure,
   doubtful: "make the proxy pass Last-Modified on, and correct the clocks (see: smalti clock)",
   unfollowed: "try that download with curl -L",
-  address:
-    "set [http] external of that host to the URL that users request, and restart it; correct the redirects of its proxy",
+  address: proxyAddressCure,
 };
 
 /** The cure for the address to which a download is redirected, if its certificate or its name is at fault. */
@@ -87,8 +90,8 @@ function cureOfProxy({ kind, detail }: Failure, { isLarge, usesSendfile }: Circu
 }
 
 /** The cure for a failure of the host itself. */
-export function hostCure({ kind, hostCode = "" }: Failure): string {
-  if (kind === "address") return proxyCures.address;
+export function hostCure({ kind, detail, hostCode = "" }: Failure): string {
+  if (kind === "address" || detail.startsWith("it sends npm to")) return proxyAddressCure;
   if (/TAKEN_DOWN|WITHHELD/.test(hostCode))
     return "on that host, see why it withholds files: smalti takedown ls";
   if (kind === "slow") return "check the disk and the link of that host";

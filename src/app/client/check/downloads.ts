@@ -16,7 +16,7 @@ import { headEndpoint } from "../../shared/api/index.ts";
 import type { HealthFinding } from "../../shared/health/index.ts";
 import { conclusion, oneLine } from "../../shared/health/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
-import { parseLeniently } from "../../shared/repository-layout/index.ts";
+import { parseLeniently, tarballName } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
 import { headersFor } from "./client-headers.ts";
 import { type FileTarget, requestedPath, type Target, wholeBytesMax } from "./targets.ts";
@@ -28,7 +28,7 @@ export interface Failure {
   /**
    * `transfer`: there is no complete response. `status`: an error. `stale`: an earlier state. `altered`: other bytes.
    * `address`: it sends the client to an address that does not work. `unfollowed`: to one that must not be tried.
-   * `intermittent`: the same request also succeeds. `doubtful`: it may fail for a client that has an earlier copy.
+   * `intermittent`: the same request also succeeds. `doubtful`: it may fail for some clients.
    */
   readonly kind:
     | "transfer"
@@ -62,6 +62,8 @@ const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 };
 export const otherBudgetMs = 15_000;
 /** The clocks of a publisher and a server may differ by this much, milliseconds. */
 const clockErrorMs = 60_000;
+/** The versions of an npm package among which one with a tarball in the tree is looked for. */
+const versionsMax = 1000;
 /** A host may be switching to a new height, or repairing a file. */
 export const retryMs = 1500;
 
@@ -339,7 +341,7 @@ function hasWrongChunk(start: Buffer, chunks: Uint8Array = new Uint8Array(0)): b
   );
 }
 
-/** Requests a tarball at the address that a page for npm names. */
+/** Requests a tarball of the tree at the address that a page for npm names, if possible that of the default version. */
 async function judgeTarballUrl(
   page: Buffer,
   { url }: Source,
@@ -352,43 +354,47 @@ async function judgeTarballUrl(
     .map((manifest): unknown => Object(Object(manifest).dist).tarball)
     .filter((address) => typeof address === "string");
   // A version that was imported without its file keeps the address of its registry.
-  const tarball = addresses.find(
-    (one) => !URL.canParse(one) || decodePercent(one).includes(`/${path}/-/`),
-  );
-  if (tarball === undefined) return undefined;
-  if (!URL.canParse(tarball))
-    return { kind: "address", detail: "its addresses are relative, which npm cannot use" };
-  const plain = decodePercent(tarball);
-  const base = plain.slice(0, plain.lastIndexOf(`/${path}/-/`));
-  if (base === decodePercent(url)) return undefined;
-  // The probe of pages reports a tarball that is not published.
-  const target = await fileAt(plain.slice(base.length + 1));
-  return target && judgeOtherAddress({ base, tarball }, target, url);
+  for (const tarball of addresses.slice(0, versionsMax)) {
+    const target = await fileAt(`${path}/-/${decodePercent(tarballName(tarball) ?? "")}`);
+    if (target !== undefined) return judgeAddress(tarball, target, url);
+  }
+  return undefined;
 }
 
-/** Judges whether the users of `url` can download a tarball from another base URL. */
-async function judgeOtherAddress(
-  { base, tarball }: Readonly<Record<"base" | "tarball", string>>,
+/** Judges whether the users of `url` can download a file at the address `tarball`. */
+async function judgeAddress(
+  tarball: string,
   target: FileTarget,
   url: string,
 ): Promise<Failure | undefined> {
+  const named = URL.parse(tarball);
+  if (named === null)
+    return { kind: "address", detail: "its addresses are relative, which npm cannot use" };
+  const plain = decodePercent(tarball);
+  if (plain === `${decodePercent(url)}/${target.path}`) return undefined;
+  const isCopy = plain.endsWith(`/${target.path}`);
+  const base = isCopy ? plain.slice(0, -target.path.length - 1) : named.origin;
   const detail = `it sends npm to ${oneLine(base, 200)}`;
-  const [other, own] = [URL.parse(base), new URL(url)];
-  if (other === null || (own.protocol === "https:" && other.protocol !== "https:"))
-    return { kind: "address", detail };
-  const response = await getAsUser(tarball, { ...requestFor(target), chosenBy: url }).catch(
-    () => undefined,
+  if (!isCopy) return { kind: "doubtful", detail: `${detail}, although the tree has that tarball` };
+  if (url.startsWith("https:") && named.protocol !== "https:")
+    return { kind: "doubtful", detail: `${detail}, without TLS` };
+  const failure = await getAsUser(tarball, { ...requestFor(target), chosenBy: url }).then(
+    (response) => judge(response, target),
+    (error: unknown) =>
+      codeOf(error) === "WITHIN_NETWORK" ? unfollowedAddress : transferFailure(error),
   );
-  const failure = response && judge(response, target);
-  if (response)
-    return failure && { ...failure, kind: "address", detail: `${detail}: ${failure.detail}` };
-  // A host names its public URL also to those who reach it on its own port.
-  const isOnOwnPort =
-    other.hostname !== own.hostname && /^(localhost|127\.|\[::1)/.test(own.hostname);
-  return isOnOwnPort
-    ? { kind: "unfollowed", detail: `${detail}, which was not reached from here` }
-    : { kind: "address", detail };
+  if (failure === undefined) return undefined;
+  // A host names its public URL also to those who reach it on its own port, and this machine may not reach that one.
+  const own = new URL(url).hostname;
+  const isOnOwnPort = named.hostname !== own && /^(localhost|127\.|\[::1)/.test(own);
+  const isUnknown = failure.kind === "unfollowed" || (isOnOwnPort && failure.kind === "transfer");
+  return { kind: isUnknown ? "unfollowed" : "address", detail: `${detail}: ${failure.detail}` };
 }
+
+const unfollowedAddress: Failure = {
+  kind: "unfollowed",
+  detail: "that is another private address, which was not tried",
+};
 
 /** Returns the finding for a failure that does not show whether users can download. */
 export const unfollowedFinding = (url: string, { detail }: Failure): HealthFinding =>

@@ -155,8 +155,9 @@ async function recentChanges(state: Certified): Promise<readonly Target[]> {
   const changes = new OneOfEach<Target>();
   const offer = ({ path, before, after }: Difference): void => {
     const [file, kind] = after ? [after, "file" as const] : [before, "deleted" as const];
-    if (file?.kind === "file" && file.size <= wholeBytesMax)
-      changes.offer(`${kind} ${before?.kind} ${randomInt(3)}`, { kind, path, file });
+    if (file?.kind !== "file") return;
+    const slot = file.size > wholeBytesMax ? "huge" : randomInt(3);
+    changes.offer(`${kind} ${before?.kind} ${slot}`, { kind, path, file });
   };
   const read = async (height: number): Promise<void> => {
     const roots = { before: (await client.head(height)).trees, after: head.trees };

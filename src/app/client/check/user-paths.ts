@@ -97,7 +97,8 @@ async function compare(
   const isReachable = url && url !== host.url && (await reportAt(url, host.report.nodeKey));
   const own = isReachable ? await request({ url, height }, target) : undefined;
   // On its own port too, a host sends npm to its public URL, whose fault is known.
-  const isOfProxy = own?.kind === "address" && failure.kind !== "address";
+  const isOfProxy =
+    own?.kind !== failure.kind && (own?.kind === "address" || own?.kind === "unfollowed");
   const direct = isReachable ? { url, failure: isOfProxy ? undefined : own } : undefined;
   return explain(host, { target, failure, direct, isDirect: url === host.url });
 }
