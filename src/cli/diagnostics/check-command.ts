@@ -97,6 +97,19 @@ async function checkAll(
   return { ...report, findings: await withPrivateFindings(findings, options, trust) };
 }
 
+/** The servers of `--from` may be mirrors that lag, which is a finding. Only the writers show a rollback. */
+async function checkAllOrWriters(
+  ...[options, session]: Parameters<typeof checkAll>
+): Promise<NetworkReport> {
+  try {
+    return await checkAll(options, session);
+  } catch (error) {
+    if (options.from === undefined || !hasCode(error, "ROLLED_BACK")) throw error;
+    const from = [...session.trust.network.writers.map(({ http }) => http), ...options.from];
+    return checkAll(options, await openClient({ ...options, from: [...new Set(from)] }));
+  }
+}
+
 async function check(
   link: string | undefined,
   flags: Omit<CheckFlags, "linked">,
@@ -115,7 +128,7 @@ async function check(
       "USAGE",
       "--sample concerns the writers; for a static mirror, run: smalti audit URL --sample COUNT",
     );
-  const report = ofMirror ?? (await checkAll(options, session));
+  const report = ofMirror ?? (await checkAllOrWriters(options, session));
   const { height, silent, mirrors, findings, coverage } = report;
   const verdict = healthVerdict(findings);
   const ok = options.strict === true ? verdict === "healthy" : verdict !== "failing";

@@ -537,6 +537,25 @@ describe("check follows the paths of users", () => {
     assert.match((await smalti(["check", "--from", url], trusting)).stdout, /redirects from HTTPS/);
   });
 
+  test("it downloads from below the directory of a link", async (t) => {
+    for (let i = 0; i < 60; i++) await put(at(`many/d${i}/file`), `${i}`);
+    await net.must("publish", at("many"), "many");
+    t.after(() => net.must("rm", "many", "--max-delete", "100%"));
+    play(t, on(/^\/many\/d7\//, status(403)));
+    const link = `${proxy.url}/many/d7/#smalti=${(await net.host("w0").status()).group}`;
+    assert.match((await check(link)).text, /downloads-fail.*many\/d7\/file: HTTP 403/);
+  });
+
+  test("a static mirror in --from that is behind what this client has seen is no rollback", async (t) => {
+    await net.must("export", at("lagging"), "--tree", "files");
+    const server = await serveStatic(at("lagging"));
+    t.after(() => server.close());
+    await publish("not exported");
+    await check("--state", at("seen"));
+    const [{ height, newest }] = (await check("--state", at("seen"), "--from", server.url)).mirrors;
+    assert.equal(newest - height, 1);
+  });
+
   test("it ignores no part of a link", async () => {
     const { group } = await net.host("w0").status();
     const textFor = async (path: string): Promise<string> =>

@@ -56,6 +56,12 @@ const proxyCures: Readonly<Record<Failure["kind"], string>> = {
 const redirectCure = (detail: string): string | undefined =>
   curesOfAddress.find(([error]) => error.test(/\(\w+\)$/.exec(detail)?.[0] ?? ""))?.[1];
 
+/** A reader that has only some trees redirects the requests for the others. */
+const addressCure = (detail: string): string =>
+  /^it redirects to .* does not respond/.test(detail)
+    ? `start the server that it redirects to; if that address is wrong: ${proxyAddressCure}`
+    : proxyAddressCure;
+
 const sendfileCure =
   "the proxy cannot open the large files that it sends itself: mount data/blobs/large of that host where the proxy expects it, and make it readable; or set [http] sendfile = false, and restart the host";
 
@@ -81,7 +87,7 @@ export function proxyCure(failure: Failure, circumstances: Circumstances): strin
 
 function cureOfProxy({ kind, detail }: Failure, { isLarge, usesSendfile }: Circumstances): string {
   if (kind === "intermittent") return intermittentCure;
-  if (kind === "address") return redirectCure(detail) ?? proxyCures.address;
+  if (kind === "address") return redirectCure(detail) ?? addressCure(detail);
   if (kind === "status" && isLarge && usesSendfile && /^HTTP (40[34]|50[03])/.test(detail))
     return sendfileCure;
   if (kind === "transfer" && !/^(ECONNRESET|SILENT|HPE_|EPIPE)/.test(detail))
@@ -91,7 +97,7 @@ function cureOfProxy({ kind, detail }: Failure, { isLarge, usesSendfile }: Circu
 
 /** The cure for a failure of the host itself. */
 export function hostCure({ kind, detail, hostCode = "" }: Failure): string {
-  if (kind === "address" || detail.startsWith("it sends npm to")) return proxyAddressCure;
+  if (kind === "address" || detail.startsWith("it sends npm to")) return addressCure(detail);
   if (/TAKEN_DOWN|WITHHELD/.test(hostCode))
     return "on that host, see why it withholds files: smalti takedown ls";
   if (kind === "slow") return "check the disk and the link of that host";

@@ -9,7 +9,6 @@ import {
   type KeyRule,
   noticesTree,
 } from "../../../core/mirror/index.ts";
-import { markerDirectory, removedPath } from "../../shared/repository-layout/index.ts";
 import { sampleFiles } from "../audit/index.ts";
 import { streamDifferences } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
@@ -19,6 +18,7 @@ import { type IndexSearch, searchIndices, treeOf } from "./index-search.ts";
 import {
   type File,
   isCurrent,
+  isInternal,
   requestedPath,
   storedPath,
   type Target,
@@ -62,10 +62,6 @@ class OneOfEach<T> {
     return [...this.#kinds.values()].map(({ item }) => item);
   }
 }
-
-/** Whether a path is one of a repository's own records, which no client requests. */
-const isInternal = (path: string): boolean =>
-  path.includes(`/${markerDirectory}/`) || path.includes(`/${removedPath("")}`);
 
 /** Files take different paths through a host and its proxy by their size and their name. */
 function kindsOf(path: string, { size }: File): readonly string[] {

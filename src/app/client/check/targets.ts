@@ -1,5 +1,6 @@
 import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
+import { markerDirectory, removedPath } from "../../shared/repository-layout/index.ts";
 import { viewOfState } from "../view/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
 
@@ -46,6 +47,10 @@ export async function servedFile(state: Certified, path: string): Promise<FileTa
 
 /** Larger files are not read to their end, bytes. */
 export const wholeBytesMax: number = 16 * 1024 * 1024;
+
+/** Whether a path is one of a repository's own records, which no client requests. */
+export const isInternal = (path: string): boolean =>
+  path.includes(`/${markerDirectory}/`) || path.includes(`/${removedPath("")}`);
 
 /** Whether only a host responds to a request, and an export cannot. */
 export const isGenerated = (target: Target): boolean => target.kind === "key" || "via" in target;
