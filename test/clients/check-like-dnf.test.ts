@@ -62,6 +62,17 @@ describe("check agrees with dnf", () => {
     assert.ok(await dnfWorks(server.url));
   });
 
+  test("about a key file that is older than its other form", async (t) => {
+    await gpg.run("--quick-gen-key", "former@example.org", "ed25519", "sign", "never");
+    await put(at("keys/el9/key.asc"), await gpg.run("--armor", "--export", "former@"));
+    await put(at("keys/el9/key.pub"), await gpg.run("--armor", "--export", "owner@"));
+    await net.must("publish", at("keys"), "t");
+    t.after(async () => {
+      for (const name of ["key.asc", "key.pub"]) await net.must("rm", `t/el9/${name}`);
+    });
+    assert.match((await net.run("check")).stdout, /^degraded.*key.asc does not verify it/s);
+  });
+
   test("about a signature that does not match, with the key above the repository", async () => {
     await appendFile(index(), "\n");
     await net.must("publish", at("t"), "t");

@@ -49,3 +49,19 @@ test("check fails if a sole writer has published again after it was restored fro
     assert.equal(code, 7);
   }
 });
+
+test("the end of an epoch, which changes the state within a height, is no fork", async (t) => {
+  const net = await startNet({ writers: 1, readers: 1 });
+  t.after(() => net.stop());
+  const at = (...names: string[]): string => join(net.directory, ...names);
+  await put(at("in/file"), "text");
+  await net.must("publish", at("in"), "t");
+  await net.must("epoch", "end");
+  await net.must("export", at("www"));
+  const mirror = await serveStatic(at("www"));
+  t.after(() => mirror.close());
+  const urls = [mirror.url, ...[...net.hosts.values()].map(({ http }) => http)];
+  const { stdout } = await net.run("check", "--from", ...urls);
+  assert.match(stdout, /^static mirror/m);
+  assert.doesNotMatch(stdout, /history-forked/);
+});

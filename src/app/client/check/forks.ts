@@ -27,7 +27,8 @@ async function forkFindings(
   const asked = servers.map((server) => stateAt(trust, server, head.height));
   // They may have dropped that height.
   const other = await Promise.any(asked).catch(() => head);
-  if (other.state === head.state) return [];
+  // The rest of a state changes within a height, as when an epoch ends.
+  if (other.trees === head.trees) return [];
   return [
     conclusion(
       "history-forked",

@@ -69,12 +69,12 @@ export async function signatureFault(index: Index): Promise<Fault | undefined> {
       next: `sign with gpg --clearsign, or gpg --armor --detach-sign, and leave its output unchanged; ${signAgain(index)}`,
     };
   const signer = rule && isSignedByWriters(signed, rule) ? rule : undefined;
-  const faults: (Fault | undefined)[] = [];
+  const faults = new Map<string, Fault | undefined>();
   for (const key of keys) {
     const fault = await keyFault(signed, key, { index, signer });
-    if (!(key.isAbove && fault?.level === "doubtful")) faults.push(fault);
+    if (!(key.isAbove && fault?.level === "doubtful")) faults.set(key.path, fault);
   }
-  if (faults.length === 0) return signer ? undefined : keylessFault(index);
+  if (faults.size === 0) return signer ? undefined : keylessFault(index);
   return faultOfKeys(faults, isManaged);
 }
 
@@ -102,15 +102,20 @@ function formFault({ signature, text }: SignedIndex): string | undefined {
 
 /** Every key file of a managed repository must work. Elsewhere, some may be keys for something else. */
 function faultOfKeys(
-  faults: readonly (Fault | undefined)[],
+  faults: ReadonlyMap<string, Fault | undefined>,
   isManaged: boolean,
 ): Fault | undefined {
-  const fault = faults.find(Boolean);
-  if (fault === undefined) return undefined;
-  if (isManaged) return { ...fault, level: "refused" };
-  const proven = faults.find((one) => one?.level === "refused");
+  const stemOf = (path: string): string => path.replace(/\.\w+$/, "");
+  const working = [...faults].flatMap(([path, fault]) => (fault ? [] : stemOf(path)));
+  const failing = [...faults].flatMap(([path, fault]) => (fault ? { path, fault } : []));
+  const isOwn = ({ path, fault }: (typeof failing)[number]): boolean =>
+    fault.level === "refused" || working.includes(stemOf(path));
+  const worst = failing.find(isOwn) ?? failing[0];
+  if (worst === undefined) return undefined;
+  if (isManaged) return { ...worst.fault, level: "refused" };
+  if (working.length === 0) return worst.fault;
   // The users of another key file are not affected.
-  return faults.every(Boolean) ? (proven ?? fault) : proven && { ...proven, level: "doubtful" };
+  return { ...worst.fault, level: isOwn(worst) ? "doubtful" : "unusual" };
 }
 
 /** gpgv reads both forms of a key. dnf reads only the armoured one, and so does apt in a file named `*.asc`. */
