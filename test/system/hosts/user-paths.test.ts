@@ -409,6 +409,20 @@ describe("check follows the paths of users", () => {
     assert.match((await check()).text, /url-faulty.*although the tree has that tarball.*external/);
   });
 
+  test("it fails if a proxy refuses the POST requests of verifying clients", async (t) => {
+    const { group } = await net.host("w0").status();
+    const front = await serveFor(t, (request, response) =>
+      request.method === "GET"
+        ? passOn(request, response, proxy.url)
+        : response.writeHead(403).end(),
+    );
+    const { text } = await check(`${front}/#smalti=${group}`, "--genesis", at("genesis.json"));
+    assert.match(
+      text,
+      /downloads-fail.*a POST request gets HTTP 403.* → let the proxy pass on POST/,
+    );
+  });
+
   test("it warns of a limit on uploads", async (t) => {
     play(
       t,

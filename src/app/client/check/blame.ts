@@ -19,6 +19,10 @@ const typeCure =
   "send that page with its own Content-Type, and index.html as text/html (nginx: include mime.types)";
 
 const proxyCuresByDetail: Cures = [
+  [
+    /^a POST/,
+    "let the proxy pass on POST requests for /.smalti/, with which verifying clients read",
+  ],
   [/^it sends npm to/, proxyAddressCure],
   [/^its Content-Type/, typeCure],
   [

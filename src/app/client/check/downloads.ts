@@ -12,10 +12,10 @@ import {
   unreachable,
 } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
-import { headEndpoint } from "../../shared/api/index.ts";
+import { bulkNodesRoute, headEndpoint, urlAt } from "../../shared/api/index.ts";
 import type { HealthFinding } from "../../shared/health/index.ts";
 import { conclusion, oneLine } from "../../shared/health/index.ts";
-import { parseJsonObject } from "../../shared/http/index.ts";
+import { discardBody, parseJsonObject, ServerError, sendRequest } from "../../shared/http/index.ts";
 import { parseLeniently, tarballName } from "../../shared/repository-layout/index.ts";
 import { getAsUser, type UserResponse } from "../audit/index.ts";
 import { headersFor } from "./client-headers.ts";
@@ -64,6 +64,8 @@ export const otherBudgetMs = 15_000;
 const clockErrorMs = 60_000;
 /** The versions of an npm package among which one with a tarball in the tree is looked for. */
 const versionsMax = 1000;
+/** A proxy refuses a method at once, so a later response is not awaited; milliseconds. */
+const refusalMs = 1500;
 /** A host may be switching to a new height, or repairing a file. */
 export const retryMs = 1500;
 
@@ -133,10 +135,11 @@ export async function downloadHead({ url, height }: Source): Promise<Failure | u
     return typeof served === "number" ? served : Number.NaN;
   };
   const request = async (): Promise<Failure | undefined> => {
-    const newest = await get({});
+    const [newest, ofPost] = await Promise.all([get({}), postFailure(url)]);
     if (newest.status !== 200) return statusFailure(newest);
     if (heightOf(newest) < height)
       return { kind: "stale", detail: `it is of height ${heightOf(newest)}, not ${height}` };
+    if (ofPost !== undefined) return ofPost;
     // The host may have dropped that height.
     return height > 1 && heightOf(await get({ height: height - 1 })) >= height
       ? { kind: "altered", detail: "the query of a request has no effect" }
@@ -146,6 +149,26 @@ export async function downloadHead({ url, height }: Source): Promise<Failure | u
     failure: await request().catch(transferFailure),
   });
   return (await withRetries(once)).failure;
+}
+
+/** Verifying clients request directories and small files in bulk, with POST. A host gives its own refusals a code. */
+async function postFailure(url: string): Promise<Failure | undefined> {
+  const headers = { "content-type": "application/json" };
+  const options = {
+    method: "POST",
+    headers,
+    body: "{}",
+    signal: AbortSignal.timeout(refusalMs),
+  } as const;
+  try {
+    discardBody((await sendRequest(urlAt(url, bulkNodesRoute, {}), options)).body);
+    return undefined;
+  } catch (error) {
+    const isRefused = error instanceof ServerError && error.code === "HTTP";
+    return isRefused && [401, 403, 405, 501].includes(error.status)
+      ? { kind: "status", detail: `a POST request gets HTTP ${error.status}` }
+      : undefined;
+  }
 }
 
 function transferFailure(error: unknown): Failure {

@@ -83,10 +83,12 @@ async function keyFault(
   key: KeyFile,
   { index, signer }: { readonly index: Index; readonly signer: KeyRule | undefined },
 ): Promise<Fault | undefined> {
-  return (
-    armourFault(key, index) ??
-    (signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index))
-  );
+  const ofKey = () =>
+    signer ? writersKeyFault(signed, key, signer) : ownKeyFault(signed, key, index);
+  const ofForm = armourFault(key, index);
+  if (ofForm === undefined || index.isManaged) return ofForm ?? ofKey();
+  // A file of another key may have any form. One that is not named `*.asc` may be meant for another tool.
+  return (await ofKey()) ?? { ...ofForm, level: key.path.endsWith(".asc") ? "refused" : "unusual" };
 }
 
 /** apt parses a signature file before it runs gpgv, and is stricter than that. */
@@ -109,13 +111,15 @@ function faultOfKeys(
   const working = [...faults].flatMap(([path, fault]) => (fault ? [] : stemOf(path)));
   const failing = [...faults].flatMap(([path, fault]) => (fault ? { path, fault } : []));
   const isOwn = ({ path, fault }: (typeof failing)[number]): boolean =>
-    fault.level === "refused" || working.includes(stemOf(path));
+    fault.level === "refused" || (fault.level === "doubtful" && working.includes(stemOf(path)));
   const worst = failing.find(isOwn) ?? failing[0];
   if (worst === undefined) return undefined;
   if (isManaged) return { ...worst.fault, level: "refused" };
-  if (working.length === 0) return worst.fault;
+  if (working.length === 0)
+    return isOwn(worst) ? worst.fault : { ...worst.fault, level: "doubtful" };
   // The users of another key file are not affected.
-  return { ...worst.fault, level: isOwn(worst) ? "doubtful" : "unusual" };
+  if (isOwn(worst)) return { ...worst.fault, level: "doubtful" };
+  return worst.fault.level === "unusual" ? undefined : { ...worst.fault, level: "unusual" };
 }
 
 /** gpgv reads both forms of a key. dnf reads only the armoured one, and so does apt in a file named `*.asc`. */
