@@ -40,12 +40,14 @@ test("check fails if a sole writer has published again after it was restored fro
   // A reader that notices the fork stops, so this one follows a source that is silent.
   await reader.end();
   await copyData("backup", "w0/data");
-  assert.match((await ofMirror()).stdout, /at height 1, but .* proves height 2.*\[heights-lost/s);
+  assert.match((await ofMirror()).stdout, /proves a later state, of height 2.*\[heights-lost/s);
   await publish("instead");
   const silent = await serveFor(t, (_, response) => void response.writeHead(503).end());
   await reader.start(["env", `SMALTI_SYNC_FROM=["${silent}"]`]);
+  // Now the writer's log is the longer one.
+  for (const text of ["a", "b", "c"]) await publish(text);
   for (const { code, stdout, stderr } of [await ofMirror(), await ofReader()]) {
-    assert.match(stdout, /prove different states of height 2.*\[history-forked/s, stderr);
+    assert.match(stdout, /prove different histories.*\[history-forked/s, stderr);
     assert.equal(code, 7);
   }
 });

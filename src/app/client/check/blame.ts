@@ -94,7 +94,7 @@ function cureOfProxy({ kind, detail }: Failure, { isLarge, usesSendfile }: Circu
   if (kind === "address") return redirectCure(detail) ?? addressCure(detail);
   if (kind === "status" && isLarge && usesSendfile && /^HTTP (40[34]|50[03])/.test(detail))
     return sendfileCure;
-  if (kind === "transfer" && !/^(ECONNRESET|SILENT|HPE_|EPIPE)/.test(detail))
+  if (kind === "transfer" && !/^(ECONNRESET|SILENT|HPE_|EPIPE|a POST)/.test(detail))
     return unreachableCure(detail, "");
   return proxyCuresByDetail.find(([pattern]) => pattern.test(detail))?.[1] ?? proxyCures[kind];
 }
@@ -105,7 +105,8 @@ export function hostCure({ kind, detail, hostCode = "" }: Failure): string {
   if (/TAKEN_DOWN|WITHHELD/.test(hostCode))
     return "on that host, see why it withholds files: smalti takedown ls";
   if (kind === "slow") return "check the disk and the link of that host";
-  return kind === "altered" || kind === "transfer" || hostCode.startsWith("BLOB_")
+  const isCutOff = kind === "transfer" && !detail.startsWith("ECONNREFUSED");
+  return kind === "altered" || isCutOff || hostCode.startsWith("BLOB_")
     ? lostContentCure
     : "cure the other findings about that host, and see its log";
 }

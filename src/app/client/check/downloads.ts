@@ -154,18 +154,19 @@ export async function downloadHead({ url, height }: Source): Promise<Failure | u
 /** Verifying clients request directories and small files in bulk, with POST. A host gives its own refusals a code. */
 async function postFailure(url: string): Promise<Failure | undefined> {
   const headers = { "content-type": "application/json" };
-  const options = {
-    method: "POST",
-    headers,
-    body: "{}",
-    signal: AbortSignal.timeout(refusalMs),
-  } as const;
+  const signal = AbortSignal.timeout(refusalMs);
+  const options = { method: "POST", headers, body: "{}", signal } as const;
   try {
     discardBody((await sendRequest(urlAt(url, bulkNodesRoute, {}), options)).body);
     return undefined;
   } catch (error) {
-    const isRefused = error instanceof ServerError && error.code === "HTTP";
-    return isRefused && [401, 403, 405, 501].includes(error.status)
+    if (!(error instanceof ServerError))
+      return signal.aborted
+        ? undefined
+        : { kind: "transfer", detail: `a POST request gets ${codeOf(error)}` };
+    // Other probes find a rate limit.
+    const isRefused = error.code === "HTTP" && error.status !== 429 && error.status !== 503;
+    return isRefused
       ? { kind: "status", detail: `a POST request gets HTTP ${error.status}` }
       : undefined;
   }

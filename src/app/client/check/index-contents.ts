@@ -273,7 +273,9 @@ async function* packageFaults(state: Certified, index: Index, text: string): Asy
   if (root === index.directory && index.text.includes("/binary-") && !found.some(isThere))
     return yield unverified("its packages lie in no directory above it");
   const wanted: Found[] = [];
-  for (const one of found) if (isThere(one) || !(await isTakenDown(state, one))) wanted.push(one);
+  for (const one of found)
+    if (await isTakenDown(state, one)) yield { ...withheld(one), level: "doubtful" };
+    else wanted.push(one);
   const top = wanted[0]?.path.slice(root.length + 1).split("/", 1)[0];
   const isTotal = !found.some(isThere) && (await entryAt(state, `${root}/${top}`)) === undefined;
   yield* mismatches(wanted, index, { isTotal });

@@ -144,11 +144,11 @@ async function fileFaults(
   const sha256 = hashes["sha256"]?.toLowerCase();
   const digest = entry?.kind === "file" ? entry.digest : sha256;
   const notices = await viewOfState(state.client, state.head).notices();
-  if (isDigest(digest) && (await notices.covering(path, digest)).length > 0) return [];
+  if (isOptional && entry === undefined) return [];
+  if (isDigest(digest) && (await notices.covering(path, digest)).length > 0)
+    return [{ level: "doubtful", why: `it lists ${path}, which is taken down` }];
   if (entry?.kind !== "file")
-    return isOptional
-      ? []
-      : [{ level: "doubtful", why: `it lists ${path}, which is not published` }];
+    return [{ level: "doubtful", why: `it lists ${path}, which is not published` }];
   const isOther = sha256
     ? sha256 !== entry.digest
     : mayRead && (await hasOtherHash(state, { path, hashes }));
