@@ -42,7 +42,8 @@ export async function downloadSample(
   const verified: Target[] = [];
   let first: FailedTarget | undefined;
   for (const [i, target] of targets.entries()) {
-    if (performance.now() > endMs) {
+    // A slow server would use up all the time.
+    if (performance.now() > endMs || first?.failure.kind === "slow") {
       skip(count, "late", targets.length - i);
       return first ?? { target, failure: outOfTime };
     }
