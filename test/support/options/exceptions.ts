@@ -23,7 +23,7 @@ export const shownElsewhere: Readonly<Record<string, string>> = {
   "fsck --repair": "system/storage/fsck.test.ts",
   "gc --accept-loss": "machine/accidents.ts",
   "check --sample": "system/hosts/why.test.ts",
-  "check --strict": "system/hosts/user-paths.test.ts",
+  "check --strict": "system/hosts/check-static-mirror.test.ts",
   "audit --evidence": "system/trees/archive.test.ts",
   "audit --full": "system/hosts/user-paths.test.ts",
   "evidence collect --submit": "system/proofs/receipts.test.ts",

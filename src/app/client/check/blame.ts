@@ -1,7 +1,7 @@
 // Says which part of a user's path is at fault, and what cures it.
 
 import { curesOfAddress, lostContentCure, unreachableCure } from "../../shared/health/index.ts";
-import type { Failure } from "./downloads.ts";
+import type { Failure } from "./failure.ts";
 
 type Cures = readonly (readonly [RegExp, string])[];
 

@@ -25,12 +25,11 @@ import {
 import type { Certified } from "./certified.ts";
 import { copyFindings } from "./copies.ts";
 import { type Coverage, emptyCoverage, unverifiedUrls } from "./coverage.ts";
-import { forkedReaders } from "./forks.ts";
 import { grantFindings } from "./grant-findings.ts";
+import { forkedReaders, lostHeights } from "./histories.ts";
 import { indexFindings } from "./indices.ts";
 import { linkTarget } from "./link-target.ts";
 import { explainLocally, type NamedObservation } from "./local-causes.ts";
-import { lostHeights } from "./lost-heights.ts";
 import type { MirrorLag } from "./mirror-lag.ts";
 import { pageFindings } from "./page-contents.ts";
 import { awaitAllHeads, catchUp, type ProvenState } from "./proven-heads.ts";

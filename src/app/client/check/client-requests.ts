@@ -4,13 +4,13 @@ import { sha256 } from "../../../core/crypto/index.ts";
 import type { KeyRule } from "../../../core/mirror/index.ts";
 import { keyFileName, markerDirectory } from "../../shared/repository-layout/index.ts";
 import { type Certified, entryAt } from "./certified.ts";
-import { pipTypes } from "./client-headers.ts";
 import { neededLists } from "./index-contents.ts";
 import { type Index, isRpmDirectory, readIndex } from "./index-file.ts";
 import { type IndexSearch, interleaved, shuffled, treeOf } from "./index-search.ts";
 import { containsKey } from "./index-signature.ts";
 import { packumentDifference } from "./packuments.ts";
 import { type File, servedFile, storedPath, type Target, wholeBytesMax } from "./targets.ts";
+import { pipTypes } from "./user-request.ts";
 
 /** What is downloaded for all indices together. */
 const indexBudget = { files: 192, bytes: 32 * 1024 * 1024 };

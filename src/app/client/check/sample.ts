@@ -2,7 +2,8 @@
 
 import { limits } from "../../../core/base/index.ts";
 import { type DownloadCount, type SkipReason, skip } from "./coverage.ts";
-import { download, downloadOnce, type Failure, isOutage } from "./downloads.ts";
+import { download, downloadOnce } from "./downloads.ts";
+import { type Failure, isOutage } from "./failure.ts";
 import type { Target } from "./targets.ts";
 
 /** A request that has failed. */

@@ -2,7 +2,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isTreeName } from "../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../core/proof/index.ts";
 import { MirrorClient, poolOf } from "../verify/index.ts";
-import { otherBudgetMs, retryMs } from "./downloads.ts";
+import { retryMs } from "./downloads.ts";
+import { otherBudgetMs } from "./user-request.ts";
 
 /** A web server with an exported copy, and the state that it proves. */
 export interface StaticMirror {

@@ -20,8 +20,8 @@ import {
 import { laggingCure, staticCure } from "./blame.ts";
 import { type Certified, entryAt } from "./certified.ts";
 import { type Coverage, countDownloads, emptyCoverage, type SkipReason, skip } from "./coverage.ts";
-import { isOutage, mayFollowFromUpdate, unfollowedFinding } from "./downloads.ts";
-import { historyFindings } from "./forks.ts";
+import { isOutage, mayFollowFromUpdate, unfollowedFinding } from "./failure.ts";
+import { historyFindings } from "./histories.ts";
 import { shuffled } from "./index-search.ts";
 import { indexFindings } from "./indices.ts";
 import { linkTarget } from "./link-target.ts";

@@ -11,17 +11,14 @@ import {
   type SkipReason,
   skip,
 } from "./coverage.ts";
+import { download, downloadHead, retryMs, type Source } from "./downloads.ts";
 import {
-  download,
-  downloadHead,
   type Failure,
   isOutage,
   isWithheld,
   mayFollowFromUpdate,
-  retryMs,
-  type Source,
   unfollowedFinding,
-} from "./downloads.ts";
+} from "./failure.ts";
 import { downloadSample, type FailedTarget } from "./sample.ts";
 import { isGenerated, requestedPath, type Target } from "./targets.ts";
 

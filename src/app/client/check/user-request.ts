@@ -1,7 +1,14 @@
 // Proxies filter and cache by the headers of a request, so each target is requested as the program that needs it.
 
+import { encodePath, limits } from "../../../core/base/index.ts";
 import { keyFileName } from "../../shared/repository-layout/index.ts";
-import type { Target } from "./targets.ts";
+import type { getAsUser } from "../audit/index.ts";
+import { requestedPath, type Target, wholeBytesMax } from "./targets.ts";
+
+/** A large file is read for this long, and must arrive at this rate. */
+export const large = { budgetMs: 4000, bytesPerMsMin: 16, pauseMs: 200 } as const;
+/** Any other response must be complete within this time, milliseconds. */
+export const otherBudgetMs = 15_000;
 
 const agents = {
   apt: "Debian APT-HTTP/1.3 (2.6.1)",
@@ -40,4 +47,22 @@ export function headersFor(target: Target): Record<string, string> {
     "user-agent": `${agents[programOf(target)]} smalti-check`,
     ...(isPage && { accept: pageTypes[kind], "accept-encoding": "gzip" }),
   };
+}
+
+/** Returns the path as the client spells it. */
+export function spell(target: Target): string {
+  const [{ kind }, path] = [target, requestedPath(target)];
+  if (kind === "project") return `${encodePath(path)}/`;
+  return kind === "packument"
+    ? encodePath(path).replace(/\/(?:@|%40)([^/]+)\/([^/]+)$/, "/@$1%2f$2")
+    : encodePath(path);
+}
+
+/** Returns the headers for a target, and how much of it is read. */
+export function requestFor(target: Target): Parameters<typeof getAsUser>[1] {
+  const isFile = target.kind === "file" || target.kind === "deleted";
+  const bytesMax = Math.min(isFile ? target.file.size : Infinity, wholeBytesMax);
+  const isLarge = bytesMax > limits.packedBlobBytesMax && target.kind === "file";
+  const headers = headersFor(target);
+  return { bytesMax, keptBytes: bytesMax, budgetMs: otherBudgetMs, headers, ...(isLarge && large) };
 }
