@@ -1,5 +1,9 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { exportWebRoot, type WebRootUpdate } from "../../app/client/web-root/index.ts";
+import {
+  exportWebRoot,
+  orAnnounceTakedown,
+  type WebRootUpdate,
+} from "../../app/client/web-root/index.ts";
 import { version } from "../../app/host/config/index.ts";
 import { metadataNames } from "../../app/shared/static-layout/index.ts";
 import { bytesText } from "../../core/base/index.ts";
@@ -76,25 +80,28 @@ async function runExport(
   link: string | undefined,
   flags: ExportFlags,
 ): Promise<void> {
-  const source = await openExport(directory, link, flags);
   const { follow, maxDelete, hook, metadataName, trace, external } = flags;
+  const local = {
+    directory,
+    hook,
+    metadataName,
+    stateDirectory: stateDirectory(flags),
+    onWarning: printStderr,
+  };
+  const source = await orAnnounceTakedown(local, openExport(directory, link, flags));
   // An export may end at any moment.
   if (follow === true)
     for (const signal of ["SIGTERM", "SIGINT"] as const)
       process.once(signal, () => process.exit(0));
   await exportWebRoot({
     ...source,
-    directory,
+    ...local,
     follow,
     maxDelete,
-    hook,
     external,
-    metadataName,
-    stateDirectory: stateDirectory(flags),
     keepDeletedMs: flags.keepDeleted * 1000,
     check: checkOf(flags),
     tracer: trace === undefined ? undefined : { host: trace, creator: `smalti ${version}` },
-    onWarning: printStderr,
     onUpdate:
       flags.output === "json"
         ? (update) => printEvent({ event: "exported", ...update })

@@ -42,6 +42,45 @@ describe("a takedown reaches the web root and the hook", () => {
     assert.deepEqual(readTexts(copy), { file: "b" });
   });
 
+  for (const entrance of ["library", "command"])
+    test(`although the hook has failed once, and the ${entrance} cannot open its link`, async (t) => {
+      let isUp = true;
+      const server = await serveFor(t, (request, response) =>
+        isUp ? passOn(request, response, net().host("w0").http) : response.destroy(),
+      );
+      const { options, copy, takeDown } = await exported(entrance, server);
+      await takeDown();
+      await assert.rejects(exportWebRoot({ ...options, hook: "false" }), { code: "HOOK_FAILED" });
+      isUp = false;
+      const link = `${server}/#smalti=${(await net().host("w0").status()).group}`;
+      const { directory, stateDirectory, hook } = options;
+      if (entrance === "library")
+        await assert.rejects(exportWebRoot({ link, directory, stateDirectory, hook }));
+      else {
+        const flags = ["--state", stateDirectory, "--hook", hook];
+        assert.notEqual((await net().run("export", directory, link, ...flags)).code, 0);
+      }
+      assert.deepEqual(readTexts(copy), { file: "b" });
+    });
+
+  test("although the hook is in a long pause after failures", async (t) => {
+    const { options, copy, takeDown } = await exported("paused");
+    const stop = new AbortController();
+    const warnings: string[] = [];
+    const running = exportWebRoot({
+      ...options,
+      hook: `test ! -e ${at("paused", "paused-b", "leak")} && ${options.hook}`,
+      follow: true,
+      signal: stop.signal,
+      onWarning: (warning) => warnings.push(warning),
+    }).catch(String);
+    t.after(() => Promise.all([running, stop.abort()]));
+    await publish("paused-a", { file: "new" });
+    await until(() => /again in 16 s/.test(warnings.join()), 60_000, "the pause is long");
+    await takeDown();
+    await until(() => existsSync(`${copy}/file`) && !existsSync(`${copy}/leak`), 10_000, "it runs");
+  });
+
   test("although an update that hangs has replaced the file already", async (t) => {
     const stop = new AbortController();
     let isHolding = false;

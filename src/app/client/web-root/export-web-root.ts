@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, codeOf, messageOf } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import { tryLock } from "../../../io/files/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
@@ -10,14 +10,25 @@ import { LocalDirectory, tryLockFile } from "../directory/index.ts";
 import { type LinkedMirror, openLinkView } from "../links/index.ts";
 import { isWithin, realPath } from "../local/index.ts";
 import { parseDelayedTarget, type VerifiedView } from "../view/index.ts";
+import { markDepleted, mayBeCopied } from "./depleted-trees.ts";
 import type { WebRootExportOptions, WebRootLinkOptions, WebRootUpdate } from "./export-options.ts";
 import { Exporter, type OpenedExport } from "./exporter.ts";
+import { HookSchedule } from "./hook-schedule.ts";
 import { Ownership, ownDirectoryName } from "./ownership.ts";
 import { hasSpace, Records } from "./records.ts";
 import { discardStaging } from "./staging-area.ts";
 
 type MetadataName = (typeof metadataNames)[number];
 type LockedExport = Omit<OpenedExport, "records">;
+type Locked = Pick<
+  LockedExport,
+  "directory" | "stateDirectory" | "metadataName" | "ownership" | "lock"
+>;
+/** The options that need no server. */
+type LocalOptions = Pick<
+  WebRootExportOptions,
+  "directory" | "stateDirectory" | "metadataName" | "hook" | "signal" | "onWarning"
+>;
 
 const usage = (message: string): ConfigError => new ConfigError("USAGE", message);
 
@@ -35,18 +46,56 @@ export async function exportWebRoot(
     !(/^https?:\/\/[^\s?#@]+$/.test(given.external) && URL.canParse(given.external))
   )
     throw usage("--external takes the URL of the web root, such as https://mirror.example.org");
-  const options = "link" in given ? await withLinkedSource(given) : given;
+  const options =
+    "link" in given ? await orAnnounceTakedown(given, withLinkedSource(given)) : given;
   const directory = checkWebRoot(options.directory, { state: options.stateDirectory });
   const metadataName = chooseMetadataName(directory, options.metadataName);
   if (options.periodMs !== undefined) refuseProofs(join(directory, metadataName), options);
-  const id = sha256Text(directory).slice(0, 32);
-  const lock = await lockWebRoot(directory, id);
-  try {
-    const ownership = new Ownership(directory, metadataName);
-    const stateDirectory = resolve(options.stateDirectory, "exports", id);
-    const locked = { ...options, directory, metadataName, ownership, lock, stateDirectory };
+  return whileLocked({ ...options, directory, metadataName }, (locked) => {
     warnOfDroppedTrees(locked);
-    return await exportWhereSpaceIs(locked);
+    return exportWhereSpaceIs(locked);
+  });
+}
+
+/** Awaits the source of an export. If that fails, a takedown that an earlier run has left still reaches the hook. */
+export async function orAnnounceTakedown<T>(
+  options: LocalOptions,
+  opening: Promise<T>,
+): Promise<T> {
+  try {
+    return await opening;
+  } catch (error) {
+    if (options.hook !== undefined && codeOf(error) !== "USAGE")
+      await announceTakedown(options).catch((second) => options.onWarning?.(messageOf(second)));
+    throw error;
+  }
+}
+
+async function announceTakedown(options: LocalOptions): Promise<void> {
+  const directory = checkWebRoot(options.directory, { state: options.stateDirectory });
+  if (!existsSync(join(directory, ownDirectoryName))) return;
+  const metadataName = chooseMetadataName(directory, options.metadataName);
+  await whileLocked({ ...options, directory, metadataName }, async (locked) => {
+    const { claim } = locked.ownership;
+    if (claim === undefined || !hasSpace(locked.stateDirectory)) return;
+    await withRecords(locked, async (records) => {
+      markDepleted(records.ledger, directory, claim.trees);
+      if (mayBeCopied(records.ledger, locked.ownership, claim.trees))
+        await new HookSchedule({ ...locked, records }).announceTakedown(0);
+    });
+  });
+}
+
+async function whileLocked<Options extends LocalOptions & Pick<Locked, "metadataName">, T>(
+  options: Options,
+  work: (locked: Options & Locked) => Promise<T>,
+): Promise<T> {
+  const id = sha256Text(options.directory).slice(0, 32);
+  const lock = await lockWebRoot(options.directory, id);
+  try {
+    const ownership = new Ownership(options.directory, options.metadataName);
+    const stateDirectory = resolve(options.stateDirectory, "exports", id);
+    return await work({ ...options, ownership, lock, stateDirectory });
   } finally {
     await lock.release();
   }
@@ -175,8 +224,17 @@ async function exportWhereSpaceIs(locked: LockedExport): Promise<WebRootUpdate> 
   }
 }
 
-async function exportWithRecords(locked: LockedExport): Promise<WebRootUpdate> {
-  const { directory, stateDirectory, ownership } = locked;
+function exportWithRecords(locked: LockedExport): Promise<WebRootUpdate> {
+  return withRecords(locked, (records) => {
+    const exporter = new Exporter({ ...locked, records });
+    return locked.follow === true ? exporter.follow() : exporter.once();
+  });
+}
+
+async function withRecords<T>(
+  { directory, stateDirectory, ownership }: Locked,
+  work: (records: Records) => Promise<T>,
+): Promise<T> {
   const records = await Records.open(
     stateDirectory,
     join(directory, ownDirectoryName),
@@ -184,10 +242,9 @@ async function exportWithRecords(locked: LockedExport): Promise<WebRootUpdate> {
   );
   let isSound = false;
   try {
-    const exporter = new Exporter({ ...locked, records });
-    const update = await (locked.follow === true ? exporter.follow() : exporter.once());
+    const result = await work(records);
     isSound = true;
-    return update;
+    return result;
   } finally {
     await records.close({ isSound });
   }

@@ -9,4 +9,9 @@
  */
 
 export type { WebRootExportOptions, WebRootLinkOptions, WebRootUpdate } from "./export-options.ts";
-export { checkWebRoot, exportWebRoot, linkedSource } from "./export-web-root.ts";
+export {
+  checkWebRoot,
+  exportWebRoot,
+  linkedSource,
+  orAnnounceTakedown,
+} from "./export-web-root.ts";

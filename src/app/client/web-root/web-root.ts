@@ -1,4 +1,4 @@
-import { existsSync, lstatSync, statSync } from "node:fs";
+import { lstatSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Digest } from "../../../core/base/index.ts";
 import { exportCollisions, isPlainTreeName, type Notice } from "../../../core/mirror/index.ts";
@@ -13,6 +13,7 @@ import {
   trustOfHead,
 } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
+import { markDepleted, mayBeCopied } from "./depleted-trees.ts";
 import type { Ledger } from "./ledger.ts";
 import { type Ownership, ownDirectoryName, positionOf } from "./ownership.ts";
 import { addFiles, type Omission, type Placement, replaceFiles } from "./place-files.ts";
@@ -94,10 +95,7 @@ export class WebRoot {
   constructor(options: WebRootOptions) {
     this.#options = options;
     this.#ledger = options.records.ledger;
-    const recorded = new Set(this.#ledger.trees);
-    for (const name of this.trees)
-      if (!recorded.has(name) || !existsSync(join(options.directory, name)))
-        this.#ledger.tree(name).update({ isComplete: false, isDepleted: true });
+    markDepleted(this.#ledger, options.directory, this.trees);
     this.#ownDirectory = join(options.directory, ownDirectoryName);
   }
 
@@ -109,10 +107,7 @@ export class WebRoot {
   /** Whether a hook can copy the directory without deleting files of a tree downstream. */
   get mayBeCopied(): boolean {
     const { ownership, trees = this.trees } = this.#options;
-    return (
-      ownership.claim?.wasComplete === true &&
-      !trees.some((name) => this.#ledger.tree(name).state.isDepleted)
-    );
+    return mayBeCopied(this.#ledger, ownership, trees);
   }
 
   /** `undefined` before the first update. */
