@@ -444,4 +444,18 @@ describe("apt archives as they are", () => {
     const { paths } = await imported("refused", {}, staging);
     assert.equal(paths.length, before.length);
   });
+
+  test("a dry run does not make the next import drop the indices that are published", async () => {
+    const staging = join(work, "dry");
+    await make("dry", { indices: { [all]: entry() }, fields: byHash });
+    const { paths: before } = await imported("dry", {}, staging);
+    await make("dry", { indices: { [all]: entry({ Section: "misc" }) }, fields: byHash });
+    await imported("dry", {}, staging);
+    await (await openSource({ kind: "apt", url: upstream.url })).onNotPublished?.(staging);
+    const { paths } = await imported("dry", {}, staging);
+    assert.deepEqual(
+      before.filter((path) => !paths.includes(path)),
+      [],
+    );
+  });
 });

@@ -41,7 +41,7 @@ describe("check on the machine of a host", () => {
       "it has expired",
     );
     assert.match(
-      (await net.run("publish", at("key"), "job", "--key", at("job.json"))).stderr,
+      (await net.run("publish", at("files"), "job", "--key", at("job.json"))).stderr,
       /expired at/,
     );
     await net.must("publisher", "revoke", key);

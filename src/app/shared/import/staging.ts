@@ -1,6 +1,16 @@
 import { hash } from "node:crypto";
 import type { Stats } from "node:fs";
-import { lstat, mkdir, open, readdir, readFile, rename, rm, rmdir } from "node:fs/promises";
+import {
+  appendFile,
+  lstat,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  rmdir,
+} from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { parsePath } from "../../../core/mirror/index.ts";
@@ -71,11 +81,7 @@ export class Staging {
     await mkdir(join(directory, "tree"), { recursive: true });
     // An interrupted import may have staged another version of a published file.
     if (published.files.size > 0) await forgetStaged(published, join(directory, "tree"));
-    return new Staging(
-      directory,
-      await readValidators(join(directory, "validators.json")),
-      published,
-    );
+    return new Staging(directory, await readValidators(directory), published);
   }
 
   /** The directory to publish. */
@@ -142,12 +148,19 @@ export class Staging {
       if (validator === undefined) return false;
       await this.#removeObstacles(path);
       await rename(temporary, file);
-      this.#validators.set(path, { ...validator, file: identityOf(await lstat(file)) });
+      await this.#remember(path, { ...validator, file: identityOf(await lstat(file)) });
     } finally {
       await rm(temporary, { force: true });
     }
     this.keep(path);
     return true;
+  }
+
+  /** Records a validator at once, so that the next run keeps the file although this one fails. */
+  async #remember(path: string, validator: StoredValidator): Promise<void> {
+    this.#validators.set(path, validator);
+    if ((validator.etag ?? validator.modified) === undefined) return;
+    await appendFile(journalOf(this.#directory), `\n${JSON.stringify({ [path]: validator })}`);
   }
 
   /** Writes a text that the import itself generates. */
@@ -194,9 +207,9 @@ export class Staging {
     const current = [...this.#validators].filter(
       ([path]) => this.#kept.has(path) && this.published(path) === undefined,
     );
-    const file = join(this.#directory, "validators.json");
     const text = JSON.stringify(Object.fromEntries(current));
-    await replaceFile(file, text, { mode: 0o666, isDurable: false });
+    await replaceFile(validatorsOf(this.#directory), text, { mode: 0o666, isDurable: false });
+    await rm(journalOf(this.#directory), { force: true });
     return this.tree;
   }
 
@@ -225,14 +238,22 @@ async function forgetStaged(published: PublishedFiles, tree: string, prefix = ""
   }
 }
 
-/** A damaged file counts as empty: the content is then fetched again. */
-async function readValidators(file: string): Promise<Map<string, StoredValidator>> {
-  const text = await readFile(file, "utf8").catch(() => "{}");
-  try {
-    return new Map(Object.entries(v.parse(validatorsFile, JSON.parse(text))));
-  } catch {
-    return new Map();
-  }
+const validatorsOf = (directory: string): string => join(directory, "validators.json");
+/** The validators of the runs that have not finished, one to a line. */
+const journalOf = (directory: string): string => join(directory, "validators.journal");
+
+/** A damaged record counts as empty: the content is then fetched again. */
+async function readValidators(directory: string): Promise<Map<string, StoredValidator>> {
+  const read = (file: string): Promise<string> => readFile(file, "utf8").catch(() => "");
+  const parse = (text: string): readonly [string, StoredValidator][] => {
+    try {
+      return Object.entries(v.parse(validatorsFile, JSON.parse(text)));
+    } catch {
+      return [];
+    }
+  };
+  const journal = (await read(journalOf(directory))).split("\n");
+  return new Map([await read(validatorsOf(directory)), ...journal].flatMap(parse));
 }
 
 /** Removes all files except `kept`, and directories that become empty. */

@@ -20,7 +20,9 @@ const historySchema = v.object({
   /** Paths that an import no longer found in the Release files, newest first, with the time of that import. */
   earlier: v.array(v.object({ atMs: v.number(), paths: v.array(v.string()) })),
 });
-type History = v.InferOutput<typeof historySchema>;
+/** `before` is the history without the last import. */
+const recordSchema = v.object({ ...historySchema.entries, before: v.optional(historySchema) });
+type History = v.InferOutput<typeof recordSchema>;
 
 const historyFile = (work: string): string => join(work, "by-hash.json");
 
@@ -33,7 +35,7 @@ export async function keepEarlierIndices(
   current: ReadonlySet<string>,
   staging: Staging,
 ): Promise<void> {
-  const last = await read(work);
+  const { before: _, ...last } = await read(work);
   const now = Date.now();
   const removed = last.current.filter((path) => !current.has(path));
   const earlier = [
@@ -47,7 +49,7 @@ export async function keepEarlierIndices(
     staging.pin(path);
     staging.keep(path);
   }
-  await write(work, { current: [...current], earlier });
+  await write(work, { current: [...current], earlier, before: last });
 }
 
 /**
@@ -55,14 +57,15 @@ export async function keepEarlierIndices(
  * tree, and writers that check the source might no longer find them there.
  */
 export async function forgetLastImport(work: string): Promise<void> {
-  await write(work, { ...(await read(work)), current: [] });
+  const { before, earlier } = await read(work);
+  await write(work, before ?? { current: [], earlier });
 }
 
 /** A damaged record counts as empty: clients then update once more. */
 async function read(work: string): Promise<History> {
   const text = await readFile(historyFile(work), "utf8").catch(() => "{}");
   try {
-    return v.parse(historySchema, JSON.parse(text));
+    return v.parse(recordSchema, JSON.parse(text));
   } catch {
     return { current: [], earlier: [] };
   }
