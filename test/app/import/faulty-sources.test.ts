@@ -11,7 +11,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import * as fc from "fast-check";
-import { openSource, SourceError } from "../../../src/app/shared/import/index.ts";
+import {
+  type ImportProgress,
+  openSource,
+  SourceError,
+} from "../../../src/app/shared/import/index.ts";
 import { readTexts } from "../../support/hosts/sole-writer.ts";
 import { draws } from "../../support/scope.ts";
 import { seedOf } from "../../support/seed.ts";
@@ -50,6 +54,8 @@ class FaultyArchive {
   readonly versions = new Map(files.map((path) => [path, 0]));
   /** The paths of the GET requests. */
   readonly requested: string[] = [];
+  /** Path → what its responses wait for. */
+  readonly delays = new Map<string, Promise<void>>();
   readonly #faults: Map<string, Fault[]>;
 
   constructor(faults: readonly Fault[][]) {
@@ -61,8 +67,9 @@ class FaultyArchive {
     this.#faults.clear();
   }
 
-  respond(request: string): Buffer {
+  async respond(request: string): Promise<Buffer> {
     const [method, path = ""] = request.split(" ");
+    await this.delays.get(path);
     if (method === "GET") this.requested.push(path);
     const fault = (method === "GET" && this.#faults.get(path)?.shift()) || noFault;
     if (fault.status !== 200)
@@ -126,17 +133,19 @@ function select(whole: Buffer, etag: string, request: string, { ranges }: Fault)
 /** Runs `work` with a function that imports the archive. That returns the files, or `undefined` if the import fails. */
 async function withImports(
   archive: FaultyArchive,
-  work: (run: () => Promise<Record<string, string> | undefined>) => Promise<void>,
+  work: (
+    run: (progress?: ImportProgress) => Promise<Record<string, string> | undefined>,
+  ) => Promise<void>,
 ): Promise<void> {
   const server = createServer((socket) => {
     socket.on("error", () => undefined);
-    socket.once("data", (request) => socket.end(archive.respond(String(request))));
+    socket.once("data", async (request) => socket.end(await archive.respond(String(request))));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
   const staging = await mkdtemp(join(tmpdir(), "smalti-faulty-"));
-  const run = async () =>
-    (await openSource({ kind: "http", url })).fetch(staging, {}).then(readTexts, (error) => {
+  const run = async (progress: ImportProgress = {}) =>
+    (await openSource({ kind: "http", url })).fetch(staging, progress).then(readTexts, (error) => {
       assert.ok(error instanceof SourceError, String(error));
       return undefined;
     });
@@ -178,10 +187,12 @@ test("an import from a faulty server has whole files, or fails", async () => {
 });
 
 test("an import does not download again what a failed one has finished", async () => {
-  const late = { ...noFault, sent: 0.5 } as const;
-  const archive = new FaultyArchive([[], [], [late, { ...noFault, status: 400 }]]);
+  const archive = new FaultyArchive([[], [], [{ ...noFault, status: 400 }]]);
+  const others = Promise.withResolvers<void>();
+  archive.delays.set("/a", others.promise);
+  let finished = 0;
   await withImports(archive, async (run) => {
-    assert.equal(await run(), undefined);
+    assert.equal(await run({ onFile: () => ++finished === 2 && others.resolve() }), undefined);
     archive.requested.length = 0;
     assert.deepEqual(versionsIn((await run()) ?? {}), [0, 0, 0]);
     assert.deepEqual(archive.requested, ["/", "/d/", "/a"]);

@@ -57,9 +57,23 @@ export class ArchiveTransport {
    * Proxy → its connection pool; `""` for direct connections. Bound: one entry per proxy in the environment, plus one.
    */
   readonly #dispatchers = new Map<string, Dispatcher>();
+  readonly #aborted = new AbortController();
 
   constructor(guard: SourceSsrfGuard) {
     this.#guard = guard;
+  }
+
+  /** Aborts with {@link abort}. */
+  get signal(): AbortSignal {
+    return this.#aborted.signal;
+  }
+
+  /** Makes the running requests and all later ones throw {@link SourceError}. */
+  abort(): void {
+    this.#aborted.abort(new SourceError("another request has failed"));
+    for (const dispatcher of this.#dispatchers.values())
+      void dispatcher.destroy(this.signal.reason);
+    this.#dispatchers.clear();
   }
 
   /**
@@ -107,6 +121,7 @@ export class ArchiveTransport {
   async #dispatcherFor(url: URL): Promise<Dispatcher> {
     const proxy = proxyOf(url);
     if (proxy !== undefined) await this.#guard.checkProxiedHost(url);
+    this.signal.throwIfAborted();
     const existing = this.#dispatchers.get(proxy ?? "");
     if (existing !== undefined) return existing;
     const options = {

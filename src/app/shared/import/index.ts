@@ -45,5 +45,5 @@ export type {
   Source,
   UpdateContent,
 } from "./source.ts";
-export { forEachFailFast, refuseOutage } from "./source.ts";
+export { refuseOutage } from "./source.ts";
 export { SourceError } from "./source-error.ts";

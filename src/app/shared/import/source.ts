@@ -157,20 +157,3 @@ export function cacheDownloads<T>(
     return result;
   };
 }
-
-/**
- * Runs `work` for each item, `limit` at a time. Unlike `forEachConcurrent`, it rejects at the first error without
- * waiting for the running calls: each may download a whole project. The caller ends them by closing its client.
- */
-export async function forEachFailFast<T>(
-  items: Iterable<T>,
-  limit: number,
-  work: (item: T) => Promise<void>,
-): Promise<void> {
-  const queue = items[Symbol.iterator]();
-  await Promise.all(
-    Array.from({ length: limit }, async () => {
-      for (let next = queue.next(); next.done !== true; next = queue.next()) await work(next.value);
-    }),
-  );
-}

@@ -1,13 +1,8 @@
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { limits } from "../../../../core/base/index.ts";
-import {
-  type ArchiveClient,
-  concurrentRequestsMax,
-  type ExpectedContent,
-  urlBelow,
-} from "../http/archive-client.ts";
-import { forEachFailFast, type ImportProgress } from "../source.ts";
+import { type ArchiveClient, type ExpectedContent, urlBelow } from "../http/archive-client.ts";
+import type { ImportProgress } from "../source.ts";
 import { SourceError } from "../source-error.ts";
 import type { Staging } from "../staging.ts";
 import {
@@ -155,7 +150,7 @@ export class Suite {
   async fetchPackages(paths?: ReadonlySet<string>): Promise<void> {
     const files = [...this.#packageFiles.values()].filter(({ path }) => paths?.has(path) ?? true);
     this.#packageFiles.clear();
-    await forEachFailFast(files, concurrentRequestsMax, async ({ path, spelled, expected }) => {
+    await this.#context.web.forEach(files, async ({ path, spelled, expected }) => {
       if (this.#context.progress.filter?.excludes(path, false) === true) return;
       if (await this.#fetchFile(path, expected)) return;
       // Object stores do not merge slashes, so the file may exist only under the spelling that apt requests.

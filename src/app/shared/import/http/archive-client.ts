@@ -1,6 +1,7 @@
 import { utimes } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest, encodePath } from "../../../../core/base/index.ts";
+import { forEachConcurrent } from "../../async/index.ts";
 import {
   type ArchiveRequestOptions,
   type ArchiveResponse,
@@ -23,7 +24,6 @@ import { digestSink, memorySink } from "../sinks.ts";
 import {
   type Claim,
   contentMismatch,
-  forEachFailFast,
   type ImportProgress,
   type Mismatch,
   missingAtSource,
@@ -33,7 +33,7 @@ import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
 
-export { concurrentRequestsMax, DirectoryError, type ExpectedContent };
+export { DirectoryError, type ExpectedContent };
 
 /** Attempts after which a request fails, if none of them made progress. */
 const attemptsMax = 4;
@@ -60,12 +60,27 @@ export class ArchiveClient {
   readonly #progress: ImportProgress;
   readonly #waitMsMax: number;
   #hasReportedForbidden = false;
+  #failure: { readonly error: unknown } | undefined;
 
   /** `progress`: absent for a writer's check. */
   constructor(guard: SourceSsrfGuard, progress?: ImportProgress) {
     this.#requests = new ArchiveTransport(guard);
     this.#progress = progress ?? {};
     this.#waitMsMax = progress === undefined ? checkWaitMsMax : waitMsMax;
+  }
+
+  /**
+   * Runs `work` for several items at a time. The first error ends all requests of this client. It is thrown when the other
+   * calls have ended, since they would otherwise write into the files of the next run.
+   */
+  async forEach<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
+    await forEachConcurrent(items, concurrentRequestsMax, (item) =>
+      work(item).catch((error: unknown) => {
+        this.#failure ??= { error };
+        this.#requests.abort();
+        throw this.#failure.error;
+      }),
+    );
   }
 
   /** Returns `undefined` if the resource does not exist (404, 410). Throws {@link SourceError} for other errors. */
@@ -107,7 +122,8 @@ export class ArchiveClient {
       );
     if (delayMs > reportedDelayMs)
       this.#progress.onNote?.(`${message}; trying again in ${Math.ceil(delayMs / 1000)} s`);
-    await sleep(delayMs);
+    // After an abort, the next request fails.
+    await sleep(delayMs, undefined, { signal: this.#requests.signal }).catch(() => undefined);
   }
 
   /** The gate for all bodies: it resumes for as long as bytes arrive. Returns the last response, as {@link #get} does. */
@@ -256,7 +272,7 @@ export class ArchiveClient {
     urlOf: (path: string) => string | undefined,
   ): Promise<readonly Mismatch[]> {
     const mismatches: Mismatch[] = [];
-    await forEachFailFast(claims, concurrentRequestsMax, async ({ path, leaf }) => {
+    await this.forEach(claims, async ({ path, leaf }) => {
       const url = urlOf(path);
       if (url === undefined || leaf.kind !== "file" || leaf.executable)
         return void mismatches.push(unexpectedPath(path));

@@ -2,22 +2,11 @@ import { Parser } from "htmlparser2";
 import { limits } from "../../../../core/base/index.ts";
 import { nameFault, parsePath } from "../../../../core/mirror/index.ts";
 import type { PublishedFiles } from "../published-files.ts";
-import {
-  type Claim,
-  forEachFailFast,
-  type ImportProgress,
-  type Mismatch,
-  type Source,
-} from "../source.ts";
+import type { Claim, ImportProgress, Mismatch, Source } from "../source.ts";
 import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
-import {
-  ArchiveClient,
-  concurrentRequestsMax,
-  DirectoryError,
-  urlBelow,
-} from "./archive-client.ts";
+import { ArchiveClient, DirectoryError, urlBelow } from "./archive-client.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
 /** Maximum number of pages over which a server may spread the listing of one directory. */
@@ -139,7 +128,7 @@ export class HttpSource implements Source {
         if (count > limits.changesMax) throw this.#tooManyPathsError();
         // Some servers list directories like files.
         const directories: string[] = [];
-        await forEachFailFast(files, concurrentRequestsMax, async (path) => {
+        await web.forEach(files, async (path) => {
           const exists = await web
             .download(urlBelow(this.#url, path), { staging, path })
             .catch((error: unknown) => {

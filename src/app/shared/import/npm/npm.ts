@@ -1,7 +1,7 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import ssri from "ssri";
-import { ArchiveClient, concurrentRequestsMax } from "../http/archive-client.ts";
+import { ArchiveClient } from "../http/archive-client.ts";
 import { formatNames, noteOmittedDependencies } from "../left-out.ts";
 import type { PublishedFiles } from "../published-files.ts";
 import type { Absence, FetchedPackage, RegistryPackage } from "../source.ts";
@@ -9,7 +9,6 @@ import {
   type Claim,
   cacheDownloads,
   contentMismatch,
-  forEachFailFast,
   type ImportProgress,
   type Mismatch,
   missingAtSource,
@@ -94,7 +93,7 @@ export class NpmSource implements Source {
     const web = new ArchiveClient(this.#guard, progress);
     try {
       const [staging, needed] = [await Staging.open(work, published), new Set<string>()];
-      await forEachFailFast(selection, concurrentRequestsMax, async ([name, versions]) => {
+      await web.forEach(selection, async ([name, versions]) => {
         const upstream = await this.#fetchPackument(web, name);
         if (upstream === undefined && isFromOtherRegistry(versions, this.#url))
           return progress.onNote?.(
@@ -153,7 +152,7 @@ export class NpmSource implements Source {
     const mismatches: Mismatch[] = [];
     const getPackument = cacheDownloads((name) => this.#fetchPackument(web, name));
     try {
-      await forEachFailFast(claims, concurrentRequestsMax, async (claim) => {
+      await web.forEach(claims, async (claim) => {
         const [, name = "", rest = ""] = /^(.+?)\/(index\.json|-\/[^/]+)$/.exec(claim.path) ?? [];
         if (claim.leaf.kind !== "file" || claim.leaf.executable || !isPackageName(name))
           return void mismatches.push(unexpectedPath(claim.path));

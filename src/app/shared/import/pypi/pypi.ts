@@ -1,9 +1,5 @@
 import { hashAlgorithms } from "../download.ts";
-import {
-  ArchiveClient,
-  concurrentRequestsMax,
-  type ExpectedContent,
-} from "../http/archive-client.ts";
+import { ArchiveClient, type ExpectedContent } from "../http/archive-client.ts";
 import { noteOmittedDependencies } from "../left-out.ts";
 import type { PublishedFiles } from "../published-files.ts";
 import type { Absence, RegistryPackage } from "../source.ts";
@@ -11,7 +7,6 @@ import {
   type Claim,
   cacheDownloads,
   contentMismatch,
-  forEachFailFast,
   type ImportProgress,
   type Mismatch,
   missingAtSource,
@@ -98,7 +93,7 @@ export class PypiSource implements Source {
       const staging = await Staging.open(work, published);
       const required = new Map<string, readonly string[] | undefined>();
       const needsSha256 = progress.isAdding === true || this.#locked.length > 0;
-      await forEachFailFast(this.#projects, concurrentRequestsMax, async ([name, versions]) => {
+      await web.forEach(this.#projects, async ([name, versions]) => {
         const upstream = await this.#fetchProjectPage(web, name);
         const absences: Absence[] = upstream
           ? []
@@ -165,7 +160,7 @@ export class PypiSource implements Source {
     const mismatches: Mismatch[] = [];
     const getPage = cacheDownloads((name) => this.#fetchProjectPage(web, name));
     try {
-      await forEachFailFast(claims, concurrentRequestsMax, async (claim) => {
+      await web.forEach(claims, async (claim) => {
         const [, kind, name = "", file = ""] =
           /^(simple|files)\/([a-z0-9-]+)\/([^/]+)$/.exec(claim.path) ?? [];
         if (kind === undefined || claim.leaf.kind !== "file" || claim.leaf.executable)
