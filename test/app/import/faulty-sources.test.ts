@@ -24,10 +24,12 @@ const listings: Record<string, string> = {
   "/": '<html><a href="a">a</a> <a href="d/">d</a></html>',
   "/d/": '<html><a href="b">b</a> <a href="c">c</a></html>',
 };
+const maintenancePage =
+  "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n<html>Back soon</html>";
 const files = ["/a", "/d/b", "/d/c"];
 
 const faultOf = fc.record({
-  status: fc.constantFrom(200, 200, 200, 200, 503, 400),
+  status: fc.constantFrom(200, 200, 200, 200, 200, 503, 400, 302),
   framing: fc.constantFrom("length", "chunked", "none"),
   isCompressed: fc.constantFrom(false, false, true),
   /** The share of the body that is sent. */
@@ -71,10 +73,11 @@ class FaultyArchive {
     const [method, path = ""] = request.split(" ");
     await this.delays.get(path);
     if (method === "GET") this.requested.push(path);
+    if (path === "/down.html") return Buffer.from(maintenancePage);
     const fault = (method === "GET" && this.#faults.get(path)?.shift()) || noFault;
     if (fault.status !== 200)
       return Buffer.from(
-        `HTTP/1.1 ${fault.status} No\r\nRetry-After: 0\r\nConnection: close\r\n\r\n`,
+        `HTTP/1.1 ${fault.status} No\r\nRetry-After: 0\r\nLocation: /down.html\r\nConnection: close\r\n\r\n`,
       );
     const isFile = this.versions.has(path);
     const version = (this.versions.get(path) ?? 0) + Number(isFile && fault.isChanged);

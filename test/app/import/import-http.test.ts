@@ -240,11 +240,25 @@ describe("what web servers answer", () => {
     assert.equal(text, "plain");
     handler = (request, response) => {
       if (request.url === "/") response.writeHead(200, html).end(page("f.gz"));
+      else if (request.url === "/f.gz") response.writeHead(302, { location: "/blob/1" }).end();
       else response.writeHead(200, { "content-encoding": "x-gzip" }).end(gzip);
     };
     const source = await openSource({ kind: "http", url });
     const tree = await source.fetch(join(work, "stored"), {});
     assert.deepEqual(await readFile(join(tree, "f.gz")), gzip);
+  });
+
+  test("a directory may redirect to another one, but not to one above it", async () => {
+    const redirecting =
+      (location: string): Handler =>
+      (request, response) => {
+        if (request.url === "/latest/") response.writeHead(302, { location }).end();
+        else if (request.url === "/v2/") response.writeHead(200, html).end(page("f"));
+        else response.end("text");
+      };
+    const listing = page("latest/");
+    assert.deepEqual((await imported(redirecting("/v2/"), { listing })).paths, ["latest/f"]);
+    await assert.rejects(imported(redirecting("/"), { listing }), /redirects to another page/);
   });
 
   test("a directory that is listed like a file is no file", async () => {

@@ -48,6 +48,7 @@ export interface ArchiveRequestOptions {
 export interface ArchiveResponse extends Dispatcher.ResponseData {
   /** The URL after redirects. */
   readonly url: string;
+  readonly requestedUrl: string;
 }
 
 /** Sends requests to an archive, through the proxies of the environment, and follows redirects. */
@@ -86,7 +87,7 @@ export class ArchiveTransport {
       const response = await this.#send(currentUrl, options);
       const { statusCode } = response;
       const isFinal = !isTransient(response) && (statusCode < 300 || statusCode >= 400);
-      if (isFinal) return { ...response, url: currentUrl };
+      if (isFinal) return { ...response, url: currentUrl, requestedUrl: url };
       await response.body.dump();
       if (isTransient(response))
         throw new TransientError(`${url}: HTTP ${statusCode}`, retryAfterMs(response));
@@ -212,12 +213,17 @@ const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
 ];
 
 /** Decodes a body that has a content coding, unless the file's extension shows that it is stored in that format. */
-function decodeBody({ url, headers, body: raw }: ArchiveResponse): AsyncIterable<Uint8Array> {
+function decodeBody({
+  requestedUrl,
+  headers,
+  body: raw,
+}: ArchiveResponse): AsyncIterable<Uint8Array> {
   const { inbound } = currentBandwidth();
   const body = inbound.bytesPerSecond === 0 ? raw : inbound.pace(raw);
   const coding = String(headers["content-encoding"] ?? "identity").toLowerCase();
   const [, createDecoder, extensions] = codings.find(([name]) => name.test(coding)) ?? [];
-  if (createDecoder === undefined || extensions?.test(new URL(url).pathname) === true) return body;
+  if (createDecoder === undefined || extensions?.test(new URL(requestedUrl).pathname) === true)
+    return body;
   return pipeline(body, createDecoder(), () => undefined);
 }
 

@@ -89,6 +89,7 @@ export class Download implements Sink {
   length = 0;
   version: Version = {};
   readonly isVerified: boolean;
+  readonly expectedLength: number | undefined;
   readonly #options: DownloadOptions;
   readonly #file: string;
   /** For bytes without a hash: the file that says how many of them are durable, and of which version. */
@@ -103,6 +104,7 @@ export class Download implements Sink {
     this.#handle = handle;
     this.#options = options;
     this.#hash = this.#newHash();
+    this.expectedLength = options.expected.size;
     this.isVerified = strongestHash(options.expected) !== undefined;
   }
 

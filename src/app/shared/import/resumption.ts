@@ -26,6 +26,8 @@ export interface Sink {
   readonly version?: Version | undefined;
   /** Whether a hash will expose bytes of two versions, so that resuming needs no validator. */
   readonly isVerified?: boolean;
+  /** The length that an index gives. */
+  readonly expectedLength?: number | undefined;
   /** Discards all bytes. Those that follow belong to this version. */
   restart(version: Version): Promise<void> | void;
   append(piece: Buffer): Promise<void> | void;
@@ -114,8 +116,10 @@ export class Resumption {
 
   /** A connection that breaks looks like the end of a body without framing, so such a body must end twice at one length. */
   #confirmEnd({ headers, url }: ArchiveResponse, tail: string): void {
-    const { length, isVerified } = this.#sink;
+    const { length, isVerified, expectedLength = length } = this.#sink;
     const isFramed = (headers["content-length"] ?? headers["transfer-encoding"]) !== undefined;
+    if (!isFramed && length < expectedLength)
+      throw new TransientError(`${url}: the response ends at byte ${length} of ${expectedLength}`);
     // A generated listing may differ in length each time.
     if (isFramed || isVerified || /<\/html>\s*$/i.test(tail) || length === this.#unframedLength)
       return;

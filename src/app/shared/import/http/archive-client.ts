@@ -32,6 +32,7 @@ import {
 import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
+import { refuseOtherFile } from "./redirects.ts";
 
 export { DirectoryError, type ExpectedContent };
 
@@ -145,7 +146,9 @@ export class ArchiveClient {
         if (options.isFile === true && this.#isMissing(url, error)) return undefined;
         throw error;
       });
-      if (response !== undefined) await resumption.receive(response);
+      if (response === undefined) return undefined;
+      if (options.isFile === true && sink.isVerified !== true) refuseOtherFile(response);
+      await resumption.receive(response);
       return response;
     };
     return this.#withRetries(attempt, () => resumption.hasProgressed());
