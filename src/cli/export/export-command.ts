@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import {
+  besidePendingTakedown,
   exportWebRoot,
-  orAnnounceTakedown,
   type WebRootUpdate,
 } from "../../app/client/web-root/index.ts";
 import { version } from "../../app/host/config/index.ts";
@@ -88,7 +88,7 @@ async function runExport(
     stateDirectory: stateDirectory(flags),
     onWarning: printStderr,
   };
-  const source = await orAnnounceTakedown(local, openExport(directory, link, flags));
+  const source = await besidePendingTakedown(local, openExport(directory, link, flags));
   // An export may end at any moment.
   if (follow === true)
     for (const signal of ["SIGTERM", "SIGINT"] as const)

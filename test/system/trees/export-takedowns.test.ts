@@ -1,7 +1,7 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { hash } from "node:crypto";
-import { existsSync, readFileSync, renameSync, symlinkSync } from "node:fs";
+import { existsSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { describe, test } from "node:test";
 import { exportWebRoot } from "../../../src/index.ts";
 import { readTexts, useSoleWriter } from "../../support/hosts/sole-writer.ts";
@@ -61,6 +61,79 @@ describe("a takedown reaches the web root and the hook", () => {
         assert.notEqual((await net().run("export", directory, link, ...flags)).code, 0);
       }
       assert.deepEqual(readTexts(copy), { file: "b" });
+    });
+
+  test("before any server has responded", async (t) => {
+    const { options, copy, takeDown } = await exported("silent");
+    await takeDown();
+    await assert.rejects(exportWebRoot({ ...options, hook: "false" }), { code: "HOOK_FAILED" });
+    const [stop, requested] = [new AbortController(), Promise.withResolvers<boolean>()];
+    const server = await serveFor(t, (_, response) => {
+      requested.resolve(existsSync(`${copy}/leak`));
+      response.destroy();
+    });
+    const running = exportWebRoot({ ...options, ...open(server), signal: stop.signal });
+    t.after(() => Promise.all([running.catch(String), stop.abort()]));
+    running.catch(String);
+    assert.equal(await requested.promise, false);
+  });
+
+  test("although the operator has removed the file by hand, with a waiting period", async () => {
+    await publish("by-hand", { leak: "by hand", file: "b" });
+    const copy = at("by-hand-copy");
+    const hook = `rm -rf ${copy} && cp -r ${at("by-hand", "by-hand")} ${copy}`;
+    const run = () =>
+      net().run(
+        "export",
+        at("by-hand"),
+        "@-1s/by-hand",
+        "--hook",
+        hook,
+        "--state",
+        at("by-hand-state"),
+      );
+    await until(
+      () => run().then(() => existsSync(`${copy}/leak`)),
+      30_000,
+      "its waiting period ends",
+    );
+    rmSync(at("by-hand", "by-hand", "leak"));
+    await net().must("takedown", "by-hand/leak", "--reason", "test");
+    await run();
+    assert.deepEqual(readTexts(copy), { file: "b" });
+  });
+
+  test("but the hook does not copy a tree that has lost files since the last run", async (t) => {
+    const { options, copy, takeDown } = await exported("emptied");
+    await takeDown();
+    await assert.rejects(exportWebRoot({ ...options, hook: "false" }), { code: "HOOK_FAILED" });
+    rmSync(at("emptied", "emptied-b", "file"));
+    const dead = await serveFor(t, (_, response) => void response.destroy());
+    await assert.rejects(exportWebRoot({ ...options, ...open(dead) }), { code: "NO_SERVER" });
+    assert.equal(readTexts(copy)["file"], "b");
+    await exportWebRoot(options);
+    assert.deepEqual(readTexts(copy), { file: "b" });
+  });
+
+  for (const lost of ["", "file"])
+    test(`and a running export restores ${lost ? "a file" : "a directory"} before its hook`, async (t) => {
+      const [name, stop] = [`lost${lost}`, new AbortController()];
+      const { options, copy } = await exported(name);
+      const started = Promise.withResolvers<unknown>();
+      const running = exportWebRoot({
+        ...options,
+        follow: true,
+        signal: stop.signal,
+        onUpdate: started.resolve,
+      }).catch(String);
+      t.after(() => Promise.all([running, stop.abort()]));
+      await started.promise;
+      rmSync(at(name, `${name}-b`, lost), { recursive: true });
+      await publish(`${name}-b`, { leak: name, file: "b", new: "c" });
+      await until(() => existsSync(`${copy}/new`), 30_000, "the hook has run");
+      stop.abort();
+      await running;
+      assert.equal(readTexts(copy)["file"], "b");
     });
 
   test("although the hook is in a long pause after failures", async (t) => {

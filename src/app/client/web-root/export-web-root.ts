@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { CodedError, codeOf, messageOf } from "../../../core/base/index.ts";
+import { CodedError } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import { tryLock } from "../../../io/files/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
@@ -10,12 +10,12 @@ import { LocalDirectory, tryLockFile } from "../directory/index.ts";
 import { type LinkedMirror, openLinkView } from "../links/index.ts";
 import { isWithin, realPath } from "../local/index.ts";
 import { parseDelayedTarget, type VerifiedView } from "../view/index.ts";
-import { markDepleted, mayBeCopied } from "./depleted-trees.ts";
+import { findLostFile, markDepleted, mayBeCopied } from "./depleted-trees.ts";
 import type { WebRootExportOptions, WebRootLinkOptions, WebRootUpdate } from "./export-options.ts";
 import { Exporter, type OpenedExport } from "./exporter.ts";
 import { HookSchedule } from "./hook-schedule.ts";
 import { Ownership, ownDirectoryName } from "./ownership.ts";
-import { hasSpace, Records } from "./records.ts";
+import { hasPendingTakedown, hasSpace, Records } from "./records.ts";
 import { discardStaging } from "./staging-area.ts";
 
 type MetadataName = (typeof metadataNames)[number];
@@ -27,7 +27,7 @@ type Locked = Pick<
 /** The options that need no server. */
 type LocalOptions = Pick<
   WebRootExportOptions,
-  "directory" | "stateDirectory" | "metadataName" | "hook" | "signal" | "onWarning"
+  "directory" | "stateDirectory" | "metadataName" | "hook" | "signal"
 >;
 
 const usage = (message: string): ConfigError => new ConfigError("USAGE", message);
@@ -46,8 +46,8 @@ export async function exportWebRoot(
     !(/^https?:\/\/[^\s?#@]+$/.test(given.external) && URL.canParse(given.external))
   )
     throw usage("--external takes the URL of the web root, such as https://mirror.example.org");
-  const options =
-    "link" in given ? await orAnnounceTakedown(given, withLinkedSource(given)) : given;
+  const opening = "link" in given ? withLinkedSource(given) : Promise.resolve(given);
+  const options = await besidePendingTakedown(given, opening);
   const directory = checkWebRoot(options.directory, { state: options.stateDirectory });
   const metadataName = chooseMetadataName(directory, options.metadataName);
   if (options.periodMs !== undefined) refuseProofs(join(directory, metadataName), options);
@@ -57,45 +57,49 @@ export async function exportWebRoot(
   });
 }
 
-/** Awaits the source of an export. If that fails, a takedown that an earlier run has left still reaches the hook. */
-export async function orAnnounceTakedown<T>(
+/** Awaits the source of an export. Meanwhile, a takedown that an earlier run has left reaches the hook. */
+export async function besidePendingTakedown<T>(
   options: LocalOptions,
   opening: Promise<T>,
 ): Promise<T> {
-  try {
-    return await opening;
-  } catch (error) {
-    if (options.hook !== undefined && codeOf(error) !== "USAGE")
-      await announceTakedown(options).catch((second) => options.onWarning?.(messageOf(second)));
-    throw error;
-  }
+  // The export itself tries again, and reports a failure.
+  await Promise.allSettled([opening, announceTakedown(options)]);
+  return opening;
 }
 
 async function announceTakedown(options: LocalOptions): Promise<void> {
+  if (options.hook === undefined) return;
   const directory = checkWebRoot(options.directory, { state: options.stateDirectory });
-  if (!existsSync(join(directory, ownDirectoryName))) return;
+  const isPending = hasPendingTakedown(stateOf({ ...options, directory }));
+  if (!isPending || !existsSync(join(directory, ownDirectoryName))) return;
   const metadataName = chooseMetadataName(directory, options.metadataName);
   await whileLocked({ ...options, directory, metadataName }, async (locked) => {
-    const { claim } = locked.ownership;
-    if (claim === undefined || !hasSpace(locked.stateDirectory)) return;
+    const { trees = [], newest } = locked.ownership.claim ?? {};
+    if (!hasSpace(locked.stateDirectory)) return;
     await withRecords(locked, async (records) => {
-      markDepleted(records.ledger, directory, claim.trees);
-      if (mayBeCopied(records.ledger, locked.ownership, claim.trees))
-        await new HookSchedule({ ...locked, records }).announceTakedown(0);
+      markDepleted(records.ledger, directory, trees);
+      if (!mayBeCopied(records.ledger, locked.ownership, trees)) return;
+      const find = () => findLostFile(records.ledger, { directory, trees, isTrusted: false });
+      const hook = new HookSchedule({ ...locked, records, findLostFile: find });
+      await hook.announceTakedown(newest?.height ?? 0);
     });
   });
 }
+
+const idOf = (directory: string): string => sha256Text(directory).slice(0, 32);
+
+/** Returns the private directory of one web root. */
+const stateOf = ({ directory, stateDirectory }: LocalOptions): string =>
+  resolve(stateDirectory, "exports", idOf(directory));
 
 async function whileLocked<Options extends LocalOptions & Pick<Locked, "metadataName">, T>(
   options: Options,
   work: (locked: Options & Locked) => Promise<T>,
 ): Promise<T> {
-  const id = sha256Text(options.directory).slice(0, 32);
-  const lock = await lockWebRoot(options.directory, id);
+  const lock = await lockWebRoot(options.directory);
   try {
     const ownership = new Ownership(options.directory, options.metadataName);
-    const stateDirectory = resolve(options.stateDirectory, "exports", id);
-    return await work({ ...options, ownership, lock, stateDirectory });
+    return await work({ ...options, ownership, lock, stateDirectory: stateOf(options) });
   } finally {
     await lock.release();
   }
@@ -174,13 +178,13 @@ function refuseProofs(metadata: string, { tracer, metadataName }: WebRootExportO
     );
 }
 
-async function lockWebRoot(directory: string, id: string): Promise<FileLock> {
+async function lockWebRoot(directory: string): Promise<FileLock> {
   const path = `${ownDirectoryName}/lock`;
   mkdirSync(directory, { recursive: true });
   new LocalDirectory(directory, { clears: "nothing" }).makeParents(path);
   const file = await tryLockFile(join(directory, path));
   // Release 0.3.0 takes only this lock.
-  const socket = file && (await tryLock(`export-${id}`));
+  const socket = file && (await tryLock(`export-${idOf(directory)}`));
   if (file && socket) return { ...file, release: () => socket.release().finally(file.release) };
   await file?.release();
   throw new CodedError(

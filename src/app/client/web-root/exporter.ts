@@ -59,7 +59,7 @@ export class Exporter {
     const { trees, tracer, signal, periodMs, onWarning } = options;
     this.#options = options;
     this.#keepDeletedMs = options.keepDeletedMs ?? defaultKeepDeletedMs;
-    this.#hook = new HookSchedule(options);
+    this.#hook = new HookSchedule({ ...options, findLostFile: () => this.#root.findLostFile() });
     this.#metadata = new MetadataWriter({ ...options, name: options.metadataName });
     this.#root = new WebRoot({
       ...options,
@@ -74,10 +74,6 @@ export class Exporter {
           `note: ${count} files in ${directory} are not in the tree, and are deleted after --keep-deleted`,
         ),
       onTakenDown: () => this.#hook.noteTakedown(),
-      onOtherNotices: () => {
-        // An unfinished update may have replaced the file, which downstream copies still have.
-        if (options.records.announced === undefined) this.#hook.noteTakedown();
-      },
       untilHookEnds: () => this.#hook.untilIdle(),
       onOmitted: ({ path, detail }) => {
         this.#totals.omitted++;

@@ -1,4 +1,7 @@
+import { join } from "node:path";
+import { CodedError } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
+import type { LostFile } from "./depleted-trees.ts";
 import type { Records } from "./records.ts";
 import { runHook } from "./run-hook.ts";
 
@@ -9,6 +12,7 @@ interface HookDeps {
   readonly hook?: string | undefined;
   readonly directory: string;
   readonly records: Records;
+  readonly findLostFile: () => Promise<LostFile | undefined>;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -64,7 +68,7 @@ export class HookSchedule {
   }
 
   async #run(height: number, reason: "update" | "lease"): Promise<void> {
-    const { hook, directory, signal } = this.#deps;
+    const { hook, directory } = this.#deps;
     const seen = this.#takedowns;
     this.#attemptedTakedowns = seen;
     const variables = {
@@ -72,7 +76,7 @@ export class HookSchedule {
       SMALTI_EXPORT_HEIGHT: `${height}`,
       SMALTI_EXPORT_REASON: reason,
     };
-    this.#running = hook === undefined ? undefined : runHook(hook, variables, signal);
+    this.#running = hook === undefined ? undefined : this.#runIfWhole(hook, variables);
     try {
       await this.#running;
       this.#announcedTakedowns = seen;
@@ -80,5 +84,16 @@ export class HookSchedule {
     } finally {
       this.#running = undefined;
     }
+  }
+
+  /** Somebody may have deleted files at any time since they were last looked at. */
+  async #runIfWhole(hook: string, variables: Record<string, string>): Promise<void> {
+    const { directory, signal, findLostFile } = this.#deps;
+    const lost = await findLostFile();
+    if (lost === undefined) return runHook(hook, variables, signal);
+    throw new CodedError(
+      "HOOK_FAILED",
+      `the hook was not run, since ${JSON.stringify(join(directory, lost.tree, lost.path))} is missing and a copy would lose it too; the next update restores it`,
+    );
   }
 }

@@ -10,8 +10,8 @@
 
 export type { WebRootExportOptions, WebRootLinkOptions, WebRootUpdate } from "./export-options.ts";
 export {
+  besidePendingTakedown,
   checkWebRoot,
   exportWebRoot,
   linkedSource,
-  orAnnounceTakedown,
 } from "./export-web-root.ts";

@@ -3,7 +3,7 @@
 import { spawnSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { codeOf } from "../../../core/base/index.ts";
 import { lstatIfPresent, removeFile, syncPath } from "../directory/index.ts";
@@ -29,6 +29,12 @@ export function hasSpace(directory: string): boolean {
     removeFile(probe);
   }
 }
+
+const ledgerName = "ledger.v1";
+
+/** Whether the records in a private directory have a takedown that no hook has seen. */
+export const hasPendingTakedown = (directory: string): boolean =>
+  lstatIfPresent(join(directory, ledgerName, "takedown")) !== undefined;
 
 /** The records in a private directory that {@link hasSpace}. */
 export class Records {
@@ -56,7 +62,7 @@ export class Records {
     ownDirectory: string,
     id: string | undefined,
   ): Promise<Records> {
-    const path = join(directory, "ledger.v1");
+    const path = join(directory, ledgerName);
     const count = readCounter(ownDirectory);
     const wasSealed =
       readIfPresent(join(path, "seal")) === stampOf(path) && readCounter(path) === count;
@@ -87,7 +93,7 @@ export class Records {
 
   /** Whether a notice has removed a file that no hook has seen since. */
   get hasTakedown(): boolean {
-    return lstatIfPresent(join(this.#path, "takedown")) !== undefined;
+    return hasPendingTakedown(dirname(this.#path));
   }
 
   setTakedown(isPending: boolean): void {

@@ -1,4 +1,4 @@
-import { lstatSync, statSync } from "node:fs";
+import { existsSync, lstatSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Digest } from "../../../core/base/index.ts";
 import { exportCollisions, isPlainTreeName, type Notice } from "../../../core/mirror/index.ts";
@@ -13,7 +13,7 @@ import {
   trustOfHead,
 } from "../verify/index.ts";
 import { viewOfState } from "../view/index.ts";
-import { markDepleted, mayBeCopied } from "./depleted-trees.ts";
+import { findLostFile, type LostFile, markDepleted, mayBeCopied } from "./depleted-trees.ts";
 import type { Ledger } from "./ledger.ts";
 import { type Ownership, ownDirectoryName, positionOf } from "./ownership.ts";
 import { addFiles, type Omission, type Placement, replaceFiles } from "./place-files.ts";
@@ -51,8 +51,6 @@ interface WebRootOptions {
   readonly onOmitted: (omission: Omission) => void;
   /** Called after a notice has removed files. */
   readonly onTakenDown: () => void;
-  /** Called after new notices have found nothing to remove. */
-  readonly onOtherNotices: () => void;
   readonly untilHookEnds: Placement["untilHookEnds"];
 }
 
@@ -79,8 +77,8 @@ export class WebRoot {
   readonly #ledger: Ledger;
   readonly #ownDirectory: string;
   readonly #options: WebRootOptions;
-  /** The trees that this process has checked against the disk, or reported as omitted. Bound: the network's trees. */
-  readonly #visited = new Map<string, "checked" | "omitted">();
+  /** The trees that this process has checked against the disk, must check again, or has reported as omitted. Bound: the network's trees. */
+  readonly #visited = new Map<string, "checked" | "damaged" | "omitted">();
   /** Tree → when to try its omitted paths again, POSIX milliseconds. Bound: the exported trees. */
   readonly #retryAtMs = new Map<string, number>();
   /** Bound: the notices of the certified state. */
@@ -108,6 +106,18 @@ export class WebRoot {
   get mayBeCopied(): boolean {
     const { ownership, trees = this.trees } = this.#options;
     return mayBeCopied(this.#ledger, ownership, trees);
+  }
+
+  /** Looks for a file that has vanished from the disk. The next update restores its tree. */
+  async findLostFile(): Promise<LostFile | undefined> {
+    const { directory, check, trees = this.trees } = this.#options;
+    const lost = await findLostFile(this.#ledger, {
+      directory,
+      trees,
+      isTrusted: check === "none",
+    });
+    if (lost !== undefined) this.#visited.set(lost.tree, "damaged");
+    return lost;
   }
 
   /** `undefined` before the first update. */
@@ -293,11 +303,13 @@ export class WebRoot {
   }
 
   #applyNotices(tree: ExportedTree): number {
+    // Downstream copies may have a file that an update or the operator has removed here.
+    if (this.#notices.size > 0 && tree.ledger.state.notices !== this.#noticesRoot)
+      this.#options.onTakenDown();
     let removed = 0;
     removeTakenDown(tree, [...this.#notices.values()].flat(), () => {
       if (removed++ === 0) this.#options.onTakenDown();
     });
-    if (removed === 0 && this.#notices.size > 0) this.#options.onOtherNotices();
     tree.ledger.update({ notices: this.#noticesRoot });
     this.#retryAtMs.set(tree.name, 0);
     return removed;
@@ -337,9 +349,10 @@ export class WebRoot {
       name,
       ledger: { state },
     } = tree;
+    const root = await client.rootOf(head, name);
+    const isDamaged = this.#isDamaged(tree, root);
     const isFirst = this.#visited.get(name) !== "checked";
     const checksum = isFirst && check === "content";
-    const root = await client.rootOf(head, name);
     const skipped = await Promise.all(
       heads.filter(({ height }) => height > state.height).map((one) => client.rootOf(one, name)),
     );
@@ -354,10 +367,18 @@ export class WebRoot {
         scratch: this.#ownDirectory,
         listsAll: checksum,
       });
-    if (!isFirst) return 0;
-    if (check !== "none" || !state.isComplete || !state.isScanned) await this.#scan(tree, checksum);
+    if (!isFirst && !isDamaged) return 0;
+    const isTrusted = check === "none" && state.isComplete && state.isScanned;
+    if (!isTrusted || isDamaged) await this.#scan(tree, checksum);
     this.#visited.set(name, "checked");
     return this.#applyNotices(tree);
+  }
+
+  /** An update would create a lost directory again, with only the new files. */
+  #isDamaged({ name, ledger, directory }: ExportedTree, root: Digest | undefined): boolean {
+    const isChanged = ledger.state.root !== undefined && ledger.state.root !== root;
+    if (isChanged && !existsSync(directory.root)) this.#visited.set(name, "damaged");
+    return this.#visited.get(name) === "damaged";
   }
 
   async #scan(tree: ExportedTree, checksum: boolean): Promise<void> {
