@@ -19,7 +19,7 @@ import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { withRules } from "../lib/protocol-flag.ts";
 import { natural } from "../lib/value-flags.ts";
-import { runHost } from "./run-host.ts";
+import { startHost } from "./run-host.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 import { consensusHelp, parseCommitRule, refuseUnreachable } from "./write-genesis.ts";
 
@@ -128,7 +128,7 @@ export function startCommand(program: Command): void {
     program
       .command("start")
       .description("run a host (writer or reader) in the foreground, until SIGTERM or SIGINT"),
-  ).action((options: CommonOptions) => runHost(homeDirectory(options)));
+  ).action((options: CommonOptions) => startHost(homeDirectory(options)));
 }
 
 /** `smalti config`: validates or shows a host's configuration. */

@@ -1,5 +1,9 @@
 import { loadConfig } from "../../app/host/config/index.ts";
-import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
+import {
+  clearLastFailure,
+  recordLastFailure,
+  recordStart,
+} from "../../app/host/inspection/index.ts";
 import type { HostPorts, RunningNode } from "../../app/host/node/index.ts";
 import { exitCodeOf, printStderr, surviveOutputErrors } from "../lib/output.ts";
 import { surviveHangup } from "./hangup.ts";
@@ -14,7 +18,7 @@ type Task = (node: RunningNode) => Promise<void>;
  * Runs a host until SIGTERM or SIGINT, reports any failure, and makes sure that the process ends. `task` starts once the
  * host listens; if it rejects, the host stops.
  */
-export async function runHost(home: string, task: Task = async () => undefined): Promise<void> {
+export async function runHost(home: string, task: Task): Promise<void> {
   surviveHangup();
   surviveOutputErrors();
   // Before the first wait: `smalti serve` ignores these signals otherwise.
@@ -35,6 +39,12 @@ export async function runHost(home: string, task: Task = async () => undefined):
   setTimeout(() => void whenLogIdle().then(() => process.exit()), exitDelayMs).unref();
   await whenLogIdle();
 }
+
+/** Runs a host, and nothing else. */
+export const startHost = (home: string): Promise<void> =>
+  runHost(home, async () => {
+    for (const { why, next } of await recordStart(home)) printStderr(`warning: ${why}; ${next}`);
+  });
 
 /** Ends the process at once if the host fails before `stop`. Rejects if its start, its stop or the task fails. */
 async function runUntil(stop: Promise<undefined>, home: string, task: Task): Promise<void> {

@@ -5,10 +5,14 @@ import type { Command } from "commander";
 import { resolveDirectory } from "../../app/client/local/index.ts";
 import { PackageFolder } from "../../app/client/repository/index.ts";
 import { TreeGuard } from "../../app/client/watch/index.ts";
-import { clearLastFailure, recordLastFailure } from "../../app/host/inspection/index.ts";
+import {
+  clearLastFailure,
+  recordLastFailure,
+  recordServe,
+} from "../../app/host/inspection/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { hasCode } from "../../core/base/index.ts";
+import { hasCode, shellQuote } from "../../core/base/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { runHost } from "../hosts/run-host.ts";
 import type { CommonOptions } from "../lib/context.ts";
@@ -117,9 +121,20 @@ async function serve(
   });
   // An interrupted publication raises its signal again, which must not kill the host while it closes its files.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
-  await runHost(home, (node) => publishThrough(node, prepared, { directory, tree, options }));
+  await runHost(home, async (node) => {
+    await recordServe(home, options.watch && ownCommand(home));
+    await publishThrough(node, prepared, { directory, tree, options });
+  });
   // Ends the watch, and any publication in progress.
   process.exit();
+}
+
+/** Returns a shell command that repeats this one from anywhere. */
+function ownCommand(home: string): string {
+  const [, , ...args] = process.argv;
+  const hasHome = args.some((word) => /^--home(=|$)/.test(word));
+  const words = hasHome ? args : args.toSpliced(args.indexOf("serve") + 1, 0, "--home", home);
+  return `cd ${shellQuote(process.cwd())} && smalti ${words.map(shellQuote).join(" ")}`;
 }
 
 function refuseHomeInside(root: string, home: string): void {

@@ -1,5 +1,6 @@
 // Tier: ci
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import {
   appendFileSync,
   closeSync,
@@ -16,6 +17,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { freePorts } from "../../../src/app/host/setup/index.ts";
+import { endChild, endsWithUs } from "../../support/children.ts";
+import { main } from "../../support/cli.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { type Ran, smalti, until } from "../../support/hosts/net.ts";
 import { anyPorts, Serving } from "../../support/hosts/serving.ts";
@@ -173,6 +176,22 @@ describe("smalti serve", () => {
     assert.equal(await served("a"), "newer");
     rmSync(local(""), { recursive: true });
     renameSync(join(work, "disk"), local(""));
+  });
+
+  test("check names the command that has ended, and notices if start has replaced it", async (t) => {
+    await serving.stop();
+    const command = `cd ${work} && smalti serve --home ${home} site --exclude '*.tmp' --watch`;
+    const ended = (await run("check")).stdout;
+    assert.ok(ended.includes(`start its service, or run: ${command}`), ended);
+    const host = endsWithUs(
+      spawn(process.execPath, [main, "start", "--home", home], { stdio: "ignore" }),
+    );
+    t.after(() => endChild(host, "SIGTERM"));
+    const isReported = async () =>
+      /degraded.*start has replaced smalti serve/s.test((await run("check")).stdout);
+    await until(isReported, 60_000, "check reports it");
+    rmSync(join(home, "stopped-watch.txt"));
+    assert.equal(await isReported(), false);
   });
 
   test("a new address is saved, and announced to the network", async () => {

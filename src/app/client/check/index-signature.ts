@@ -200,7 +200,7 @@ function unsignedFault({ root, rule, release, isManaged }: Index): Fault {
     why: "it is not signed",
     next: rule
       ? `cure the findings about the key ${rule.name}; see: smalti key ls`
-      : `let the writers sign it; if smalti key ls shows no key: smalti key create archive; then: smalti key sign archive ${patterns}`,
+      : `let the writers sign it with a key that smalti key ls shows (if there is none: smalti key create archive); with its name: smalti key sign KEY ${patterns}`,
     level: "doubtful",
   };
 }

@@ -5,4 +5,5 @@
 
 export { keyFindings } from "./key-findings.ts";
 export { clearLastFailure, importFindings, recordLastFailure } from "./last-failure.ts";
+export { recordServe, recordStart } from "./last-watch.ts";
 export { findLocalHosts, homeFindings, type InspectedHost, serveFindings } from "./local-hosts.ts";

@@ -7,6 +7,7 @@ import { call, statusEndpoint } from "../../shared/api/index.ts";
 import { conclusion, type HealthFinding, type LocalHost } from "../../shared/health/index.ts";
 import { type Config, homeOf, loadConfig } from "../config/index.ts";
 import { readLastFailure } from "./last-failure.ts";
+import { watchFindings } from "./last-watch.ts";
 import { explainSilence } from "./silent-host.ts";
 
 /** A host on this machine, with its settings. */
@@ -97,14 +98,14 @@ async function portFindings({
   ];
 }
 
-/** Reports a `smalti serve` that runs, but cannot publish all of its directory. */
+/** Reports a running host whose directory, as `smalti serve` names it, is not fully published. */
 export async function serveFindings({
   home,
   nodeKey,
 }: LocalHost): Promise<readonly HealthFinding[]> {
+  if (nodeKey === undefined || (await lockHolder(nodeKey)) === undefined) return [];
   const failure = await readLastFailure(home);
-  if (failure === "" || nodeKey === undefined || (await lockHolder(nodeKey)) === undefined)
-    return [];
+  if (failure === "") return watchFindings(home);
   const next = "correct that; with --watch it then goes on by itself, otherwise restart it";
   return [
     conclusion(

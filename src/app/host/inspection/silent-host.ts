@@ -6,6 +6,7 @@ import { shellQuote } from "../../../core/base/index.ts";
 import { descriptorUse, isProcessStopped, lockHolder } from "../../../io/files/index.ts";
 import { descriptorCure, type LocalHost } from "../../shared/health/index.ts";
 import { readLastFailure } from "./last-failure.ts";
+import { lastWatch } from "./last-watch.ts";
 
 /** A process with so few free descriptors cannot respond. */
 const freeDescriptorsMin = 4;
@@ -36,7 +37,8 @@ export async function explainSilence(host: SilentHost): Promise<Explanation> {
 }
 
 async function explainAbsence({ home, ownUrl, dataDirectory }: SilentHost): Promise<Explanation> {
-  const start = `start its service, or the serve command that ran it, or: smalti start --home ${shellQuote(home)}`;
+  const command = (await lastWatch(home)) ?? `smalti start --home ${shellQuote(home)}`;
+  const start = `start its service, or run: ${command}`;
   if (await isPortTaken(ownUrl))
     return {
       why: `it does not run, and another program listens at ${ownUrl}`,

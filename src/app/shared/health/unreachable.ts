@@ -41,7 +41,7 @@ export const curesOfAddress: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /\bHTTP (200|404)\b/,
-    "another web site responds there: make the proxy pass all paths for that name on to the host unchanged, also /.smalti/; or stop the program that has taken the port, and start the host",
+    "another web site responds there: correct the DNS record if it names another machine; or make the proxy pass all paths for that name on to the host unchanged, also /.smalti/; or stop the program that has taken the port, and start the host",
   ],
   [
     /\bHTTP (429|5\d\d)\b/,
