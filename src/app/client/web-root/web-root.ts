@@ -49,7 +49,7 @@ interface WebRootOptions {
   readonly onExtraneous: (directory: string, count: number) => void;
   /** `path` starts with the tree. */
   readonly onOmitted: (omission: Omission) => void;
-  /** Called after a notice has removed files. */
+  /** Called for a notice that may concern a downstream copy. */
   readonly onTakenDown: () => void;
   readonly untilHookEnds: Placement["untilHookEnds"];
 }
@@ -303,8 +303,9 @@ export class WebRoot {
   }
 
   #applyNotices(tree: ExportedTree): number {
+    const { height, notices } = tree.ledger.state;
     // Downstream copies may have a file that an update or the operator has removed here.
-    if (this.#notices.size > 0 && tree.ledger.state.notices !== this.#noticesRoot)
+    if (height > 0 && notices !== this.#noticesRoot && this.#notices.size > 0)
       this.#options.onTakenDown();
     let removed = 0;
     removeTakenDown(tree, [...this.#notices.values()].flat(), () => {
