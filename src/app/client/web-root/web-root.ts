@@ -191,8 +191,10 @@ export class WebRoot {
     const errors: unknown[] = [];
     for (const name of names.filter((one) => owned.has(one)))
       try {
-        if (this.#ledger.tree(name).state.notices !== this.#noticesRoot)
-          totals.deleted += this.#applyNotices(this.#open(name));
+        if (this.#ledger.tree(name).state.notices === this.#noticesRoot) continue;
+        // Downstream copies may have a file that an update or the operator has removed here.
+        if (this.#notices.size > 0) this.#options.onTakenDown();
+        totals.deleted += this.#applyNotices(this.#open(name));
       } catch (error) {
         errors.push(error);
       }
@@ -303,10 +305,6 @@ export class WebRoot {
   }
 
   #applyNotices(tree: ExportedTree): number {
-    const { height, notices } = tree.ledger.state;
-    // Downstream copies may have a file that an update or the operator has removed here.
-    if (height > 0 && notices !== this.#noticesRoot && this.#notices.size > 0)
-      this.#options.onTakenDown();
     let removed = 0;
     removeTakenDown(tree, [...this.#notices.values()].flat(), () => {
       if (removed++ === 0) this.#options.onTakenDown();
