@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import {
   type ImportOptions,
   type ImportSession,
@@ -96,7 +96,7 @@ export function importCommand(program: Command): void {
     .option("--suite <name...>", "apt: suites to import")
     .option("--component <name...>", "apt: components (default: all)")
     .option("--arch <name...>", "apt: architectures, or source (default: all)")
-    .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)")
+    .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)", oneFile)
     .option(
       "--package <name...>",
       "npm: NAME[@VERSION]; pypi: NAME[==VERSION]; apt: NAME[=VERSION], with its dependencies",
@@ -104,6 +104,7 @@ export function importCommand(program: Command): void {
     .option(
       "--lock <file>",
       "npm, pypi: all packages of a lock file of npm, pnpm, Yarn or uv, a pinned requirements.txt or a pylock.toml",
+      oneFile,
     )
     .addOption(bwlimitOption())
     .action(
@@ -234,4 +235,10 @@ async function withProgress(
   }).finally(() => bar.stop());
   if (url !== undefined) printStderr(`${files} files fetched from ${url}, ${bytesText(bytes)}`);
   return directory;
+}
+
+/** The last one would win, and the packages of the others would be deleted or refused. */
+function oneFile(file: string, earlier: string | undefined): string {
+  if (earlier === undefined || earlier === file) return file;
+  throw new InvalidArgumentError("It takes one file; combine them, or import into two trees.");
 }

@@ -73,11 +73,11 @@ class FaultyArchive {
     const [method, path = ""] = request.split(" ");
     await this.delays.get(path);
     if (method === "GET") this.requested.push(path);
-    if (path === "/down.html") return Buffer.from(maintenancePage);
+    if (path.startsWith("/down")) return Buffer.from(maintenancePage);
     const fault = (method === "GET" && this.#faults.get(path)?.shift()) || noFault;
     if (fault.status !== 200)
       return Buffer.from(
-        `HTTP/1.1 ${fault.status} No\r\nRetry-After: 0\r\nLocation: /down.html\r\nConnection: close\r\n\r\n`,
+        `HTTP/1.1 ${fault.status} No\r\nRetry-After: 0\r\nLocation: ${fault.isChanged ? "/down.html" : `/down${path}`}\r\nConnection: close\r\n\r\n`,
       );
     const isFile = this.versions.has(path);
     const version = (this.versions.get(path) ?? 0) + Number(isFile && fault.isChanged);

@@ -63,8 +63,11 @@ describe("imports from Python package indices", () => {
     readonly doubts: (changed?: Readonly<Record<string, string>>) => Promise<readonly string[]>;
   }
 
-  async function imported(...packages: readonly string[]): Promise<Imported> {
-    const source = await openSource({ kind: "pypi", url: `${url}/simple` }, { packages });
+  const imported = (...packages: readonly string[]): Promise<Imported> =>
+    importedWith({ packages });
+
+  async function importedWith(options: Parameters<typeof openSource>[1]): Promise<Imported> {
+    const source = await openSource({ kind: "pypi", url: `${url}/simple` }, options);
     const [notes, omitted]: [string[], string[]] = [[], []];
     const tree = await source.fetch(join(work, `staging-${count++}`), {
       onNote: (text) => void notes.push(text),
@@ -312,6 +315,40 @@ describe("imports from Python package indices", () => {
     assert.deepEqual(await now.doubts(), [], "the same in HTML");
     serve({ meta: { "api-version": "2.0" }, files: [] }, []);
     await assert.rejects(imported("demo"), /version 2\.0 of the package index API/);
+  });
+
+  test("a quarantined project has no files, although its index lists some", async () => {
+    const [status, name] = [{ status: "quarantined" }, "demo-1.0.tar.gz"];
+    serve({ meta: { "api-version": "1.4" }, "project-status": status, files: [entry(name)] }, [
+      name,
+    ]);
+    const now = await imported("demo");
+    assert.deepEqual([filesIn(now.json), await now.doubts()], [[], []]);
+  });
+
+  test("the metadata of a file is not the file, although its URL has a fragment", async () => {
+    const name = "demo-1.0-py3-none-any.whl";
+    const files = [
+      entry(name, { url: `/f/${name}#sha256=${sha256(name)}`, "core-metadata": true }),
+    ];
+    serve({ meta: { "api-version": "1.0" }, files }, [name]);
+    assert.ok(!(await imported("demo")).paths.includes(`files/demo/${name}.metadata`));
+  });
+
+  test("every hash of a lock file counts", async () => {
+    const [wheel, sdist] = ["demo-1.0-py3-none-any.whl", "demo-1.0.tar.gz"];
+    serve({ meta: { "api-version": "1.0" }, files: [entry(wheel), entry(sdist)] }, [wheel, sdist]);
+    const lock = join(work, "lock");
+    await writeFile(
+      lock,
+      `demo==1.0 --hash=sha256:${sha256(sdist)} --hash=sha256:${sha256("old")}`,
+    );
+    assert.match((await importedWith({ lock })).omitted.join(), /lists no file with the hash/);
+    await writeFile(
+      lock,
+      `version = 1\n[[package]]\nname = "demo"\nversion = "1.0"\nsource = { registry = "x" }\nsdist = { hash = "sha512:00" }`,
+    );
+    await assert.rejects(importedWith({ lock }), /a hash other than SHA-256/);
   });
 
   test("a witness accepts the pages of smalti 0.2, and no page that hides what an index says", async () => {

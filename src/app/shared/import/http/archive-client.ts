@@ -32,7 +32,7 @@ import {
 import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
-import { refuseOtherFile } from "./redirects.ts";
+import { Redirects } from "./redirects.ts";
 
 export { DirectoryError, type ExpectedContent };
 
@@ -57,6 +57,7 @@ export interface Document {
 
 /** Downloads from one archive over HTTP. Retries transient failures, and decodes unrequested content encodings. */
 export class ArchiveClient {
+  readonly redirects: Redirects = new Redirects();
   readonly #requests: ArchiveTransport;
   readonly #progress: ImportProgress;
   readonly #waitMsMax: number;
@@ -147,7 +148,7 @@ export class ArchiveClient {
         throw error;
       });
       if (response === undefined) return undefined;
-      if (options.isFile === true && sink.isVerified !== true) refuseOtherFile(response);
+      if (options.isFile === true && sink.isVerified !== true) this.redirects.checkFile(response);
       await resumption.receive(response);
       return response;
     };

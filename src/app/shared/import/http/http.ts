@@ -7,7 +7,6 @@ import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import { ArchiveClient, DirectoryError, urlBelow } from "./archive-client.ts";
-import { refuseOtherListing } from "./redirects.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
 /** Maximum number of pages over which a server may spread the listing of one directory. */
@@ -180,7 +179,8 @@ export class HttpSource implements Source {
     const names = new Set<string>();
     for await (const listingPage of this.#fetchPages(web, page, path === "")) {
       const { anchors, url } = listingPage;
-      refuseOtherListing(page, url, { isEmpty: !anchors.some(({ href }) => childLink(url, href)) });
+      const isEmpty = !anchors.some(({ href }) => childLink(url, href));
+      web.redirects.checkListing(page, url, { isRoot: path === "", isEmpty });
       for (const name of entryNames(listingPage, path, progress)) names.add(name);
       if (names.size > limits.changesMax)
         throw new SourceError(`${page} has more than ${limits.changesMax} paths`);

@@ -74,6 +74,12 @@ async function readYarn(source: string): Promise<readonly Locked[]> {
   );
 }
 
+/** Older entries have only the SHA-1 at the end of their URL. */
+function integrityIn(url = ""): string | undefined {
+  const hex = /#([0-9a-f]{40})$/.exec(url)?.[1];
+  return hex && `sha1-${Buffer.from(hex, "hex").toString("base64")}`;
+}
+
 function readYarnClassic(source: string): readonly Locked[] {
   const entries = source
     .replaceAll("\r", "")
@@ -92,7 +98,8 @@ function readYarnClassic(source: string): readonly Locked[] {
         : [alias, spec];
       if (/[:/]/.test(range)) return [name, { elsewhere: originOf(range) }];
       const version = v.parse(v.string(`${JSON.stringify(name)} has no version`), field("version"));
-      return [name, { version, integrity: field("integrity"), host: hostOf(field("resolved")) }];
+      const integrity = field("integrity") ?? integrityIn(field("resolved"));
+      return [name, { version, integrity, host: hostOf(field("resolved")) }];
     });
 }
 

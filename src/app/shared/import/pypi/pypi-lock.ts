@@ -45,7 +45,9 @@ function readPylock(text: string, onNote: Note): readonly LockedProject[] {
   });
 }
 
-const uvFile = v.object({ hash: v.optional(v.string(), "") });
+const uvFile = v.object({
+  hash: v.optional(v.pipe(v.string(), v.startsWith("sha256:", "it has a hash other than SHA-256"))),
+});
 const uvLock = v.object({
   version: v.literal(1, "it is no uv.lock of version 1"),
   package: v.array(
@@ -64,7 +66,7 @@ function readUvLock(text: string, onNote: Note): readonly LockedProject[] {
     .parse(uvLock, parse(text))
     .package.flatMap(({ name, version, source, sdist, wheels }) => {
       const hashes = [...wheels, ...(sdist ? [sdist] : [])].flatMap(
-        ({ hash }) => /^sha256:(.*)/.exec(hash)?.[1] ?? [],
+        ({ hash }) => hash?.slice("sha256:".length) ?? [],
       );
       if ("registry" in source && version !== undefined) return { name, version, hashes };
       if (!Object.values(source).includes(".")) onNote(elsewhere(name));
@@ -156,7 +158,10 @@ export async function readPythonLock(
   }
 }
 
-/** Leaves out the files whose hashes a lock file does not allow. Throws {@link SourceError} if a version keeps none. */
+/**
+ * Leaves out the files whose hashes a lock file does not allow. Its hashes that the index lacks become invalid entries.
+ * Throws {@link SourceError} if a version keeps no file.
+ */
 export function withLockedFiles(
   name: string,
   project: Project,
@@ -173,7 +178,19 @@ export function withLockedFiles(
     (one) =>
       project.files.some((file) => isOf(file, one)) && !files.some((file) => isOf(file, one)),
   );
-  if (emptied === undefined) return { ...project, files };
+  const listed = new Set(files.map((file) => file.hashes["sha256"]?.toLowerCase()));
+  const lacking = own
+    .filter((one) => files.some((file) => isOf(file, one)))
+    .flatMap(({ version, hashes }) =>
+      hashes
+        .filter((hash) => !listed.has(hash))
+        .map((hash) => ({
+          filename: `${name}-${version}`,
+          why: `the index lists no file with the hash ${JSON.stringify(hash)} from the lock file`,
+        })),
+    );
+  if (emptied === undefined)
+    return { ...project, files, invalid: [...project.invalid, ...lacking] };
   throw new OtherBytesError(
     `the index lists no file of ${name}==${emptied.version} with a hash from the lock file`,
   );

@@ -135,6 +135,8 @@ function validateFile(
   const url = URL.canParse(file.url, base) ? new URL(file.url, base) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol))
     return invalidEntry(file.filename, "the index gives no HTTP address for it");
+  // `.metadata` is appended to it.
+  url.hash = "";
   return { ...file, url: url.href, metadata: file.metadata || undefined };
 }
 

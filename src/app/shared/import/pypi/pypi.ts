@@ -214,7 +214,7 @@ function selectVersions(
   absences: Absence[],
 ): Project {
   // Indices withhold the files of a quarantined project, and so must we.
-  if (upstream.status?.status === "quarantined") return upstream;
+  if (upstream.status?.status === "quarantined") return { ...upstream, files: [], invalid: [] };
   if (upstream.files.length + upstream.invalid.length === 0) {
     const error = new SourceError(
       `${index}/${name}/ lists no files; the address must be the one for pip's --index-url, such as https://pypi.org/simple`,
