@@ -36,7 +36,7 @@ export async function explainLocally(
       ? "list the writers' new addresses as [[peer]] on each host"
       : `announce the new one: smalti member describe ${name} --http URL --from ${ownUrl}; then: smalti epoch end --from ${ownUrl}`;
   const moved = isWriter
-    ? `make its [http] listen match that URL again, or ${announce}`
+    ? `make its [http] listen match that URL again, or correct its [http] external, restart it, and ${announce}`
     : "correct its [http] external or [http] listen, and restart it";
   const noProxy = `start the proxy that should listen at that address, or open its port; without a proxy, ${moved}`;
   const next = /^HTTP 50[24]/.test(failure)
