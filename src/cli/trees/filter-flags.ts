@@ -16,6 +16,8 @@ export interface FilterFlags {
   readonly filter?: readonly FilterRule[];
   /** Whether `--exclude-from -` has consumed standard input. */
   readonly isFilterFromStdin?: boolean;
+  /** Why a file of `--exclude-from` cannot be used. */
+  readonly filterError?: unknown;
   readonly deleteExcluded?: boolean;
 }
 
@@ -24,8 +26,8 @@ export interface SelectionFlags extends FilterFlags {
   readonly copyLinks?: boolean;
 }
 
-/** Adds `--exclude`, `--include` and `--exclude-from`. */
-export function withFilter(command: Command): Command {
+/** Adds `--exclude`, `--include` and `--exclude-from`. With `defersError`, the command must throw `filterError`. */
+export function withFilter(command: Command, { defersError = false } = {}): Command {
   const add = (lines: readonly string[], action: FilterRule["action"]): void => {
     const rules = [...(command.opts<FilterFlags>().filter ?? [])];
     for (const line of lines)
@@ -55,10 +57,15 @@ export function withFilter(command: Command): Command {
     .on("option:include", (pattern: string) => addFlag(pattern, "include"))
     .on("option:exclude-from", (file: string) => {
       if (file === "-") command.setOptionValue("isFilterFromStdin", true);
-      add(
-        readRuleFile(file).filter((line) => !/^[#;]/.test(line)),
-        "exclude",
-      );
+      try {
+        add(
+          readRuleFile(file).filter((line) => !/^[#;]/.test(line)),
+          "exclude",
+        );
+      } catch (error) {
+        if (!defersError) throw error;
+        command.setOptionValue("filterError", error);
+      }
     });
 }
 

@@ -60,7 +60,7 @@ export function importCommand(program: Command): void {
     "with --observers: how long to wait while too few writers can confirm the content at the source",
     "30s",
   );
-  withFilter(command)
+  withFilter(command, { defersError: true })
     .addOption(deleteExcludedOption().conflicts("keep"))
     .option(
       "--every <time>",
@@ -129,7 +129,34 @@ function parseSource(kindText: string, address: string): SourceSpec {
 
 async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
   checkTree(tree);
-  const { every, observers, metricsFile: path } = flags;
+  const { every, metricsFile: path } = flags;
+  const counted = async (run: () => Promise<void>): Promise<() => Promise<void>> =>
+    path === undefined ? run : withImportMetrics({ path, tree }, run);
+  const record = async (error: unknown): Promise<never> => {
+    // A command that is mistyped says nothing about the scheduled one.
+    const isTrial =
+      flags.dryRun === true || (hasCode(error, "USAGE") && error !== flags.filterError);
+    if (!isTrial) await recordLastFailure(homeDirectory(flags), error, tree);
+    throw error;
+  };
+  try {
+    checkFlags(spec, flags);
+  } catch (error) {
+    return (await counted(() => record(error)))();
+  }
+  const run = await counted(() =>
+    withImportCache(flags, (cache) =>
+      importOnce({ spec, tree }, flags, sessionOf({ spec, tree, cache }, flags)),
+    ).then(() => (flags.dryRun ? undefined : clearLastFailure(homeDirectory(flags), tree)), record),
+  );
+  if (every === undefined) return run();
+  const onError = (error: unknown): void => printStderr(`smalti: ${messageOf(error)}`);
+  return repeatImport(run, { intervalMs: every * 1000, onError });
+}
+
+function checkFlags(spec: SourceSpec, flags: ImportFlags): void {
+  const { every = 1, observers, filterError } = flags;
+  if (filterError !== undefined) throw filterError;
   refuseOtherKinds(spec, flags);
   if (spec.kind === "git") warnOfGitLimits(flags);
   if (observers !== undefined && spec.login !== undefined)
@@ -137,23 +164,8 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
       "USAGE",
       "the writers cannot check a source that needs a password; omit --observers",
     );
-  const once = (): Promise<void> =>
-    withImportCache(flags, (cache) =>
-      importOnce({ spec, tree }, flags, sessionOf({ spec, tree, cache }, flags)),
-    ).then(
-      () => (flags.dryRun ? undefined : clearLastFailure(homeDirectory(flags), tree)),
-      async (error: unknown) => {
-        const isTrial = flags.dryRun === true || hasCode(error, "USAGE");
-        if (!isTrial) await recordLastFailure(homeDirectory(flags), error, tree);
-        throw error;
-      },
-    );
-  const run = path === undefined ? once : await withImportMetrics({ path, tree }, once);
-  if (every === undefined) return run();
   if (every < 1 || !Number.isFinite(every))
     throw new ConfigError("USAGE", "--every takes a duration of at least 1s");
-  const onError = (error: unknown): void => printStderr(`smalti: ${messageOf(error)}`);
-  return repeatImport(run, { intervalMs: every * 1000, onError });
 }
 
 function sessionOf(

@@ -261,11 +261,48 @@ describe("imports from npm registries", () => {
     await imported({ lock });
     await writeFile(lock, JSON.stringify({ packages: { "node_modules/e": wrong } }));
     await assert.rejects(imported({ lock }), /e-1\.0\.0\.tgz does not have .* the lock file gives/);
+    await assert.rejects(imported({ lock, packages: ["e"] }), /the lock file gives/);
+    await writeFile(
+      lock,
+      JSON.stringify({ packages: { "node_modules/e": { ...right, inBundle: true } } }),
+    );
+    assert.equal((await imported({ lock })).paths.length, 2, "the project itself bundles it");
     const { "node_modules/g": only } = packages;
     await writeFile(lock, JSON.stringify({ packages: { "node_modules/g": only } }));
     await assert.rejects(imported({ lock }), /no packages from the registry were selected/);
     await writeFile(lock, "# no lock file");
     await assert.rejects(imported({ lock }), /is not JSON; --lock takes a package-lock\.json/);
+  });
+
+  test("a package is not left out as another registry's, if this one has had it or has none", async () => {
+    const entries = ["p", "q"].map((name) => {
+      serve(name, usual(name, "1.0.0"));
+      return [
+        `node_modules/${name}`,
+        { version: "1.0.0", resolved: `https://proxy.invalid/${name}.tgz` },
+      ];
+    });
+    const lock = join(work, "proxied-lock.json");
+    await writeFile(lock, JSON.stringify({ packages: Object.fromEntries(entries) }));
+    const again = async () =>
+      (await openSource({ kind: "npm", url }, { lock })).fetch(join(work, "had"), {});
+    await again();
+    answers.delete("/p");
+    await assert.rejects(again(), /has no package p/);
+    assert.match((await imported({ lock })).notes, /the lock file has it from proxy.invalid: p/);
+    answers.delete("/q");
+    await assert.rejects(imported({ lock }), /has no package/);
+  });
+
+  test("the SHA-1 in the URL of an old yarn.lock counts", async () => {
+    serve("old", usual("old", "1.0.0"));
+    const lock = join(work, "yarn.lock");
+    const resolved = `https://registry.yarnpkg.com/old/-/old-1.0.0.tgz#${"0".repeat(40)}`;
+    await writeFile(
+      lock,
+      `# yarn lockfile v1\n\nold@1:\n  version "1.0.0"\n  resolved "${resolved}"\n`,
+    );
+    await assert.rejects(imported({ lock }), /the lock file gives/);
   });
 
   test("npm, pnpm and yarn install an imported part, from tarballs that the registry names in its own way", async () => {

@@ -1,8 +1,10 @@
 // One run of an import: fetches a source into its staging directory, publishes that, and deletes what is no longer needed.
 
+import { join } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
 import { type ImportProgress, PublishedFiles, type Source } from "../../shared/import/index.ts";
 import type { Comparison, ImportHooks, Warn } from "../changes/index.ts";
+import { lstatIfPresent } from "../directory/index.ts";
 import type { PathTest } from "../local/index.ts";
 import { overlayOf } from "../publish/index.ts";
 import { ImportJournal } from "./import-journal.ts";
@@ -33,22 +35,59 @@ class ContentGoneError extends CodedError {}
 
 /** Fetches and publishes a source once. */
 export async function fetchAndPublish(run: ImportRun): Promise<void> {
-  if (run.source.reportsChanges === true) return publishReported(run);
-  const published = await PublishedFiles.open(run.staging);
+  const published =
+    run.source.reportsChanges === true ? undefined : await PublishedFiles.open(run.staging);
+  const attempt = (one: ImportRun): Promise<void> =>
+    published ? publishStaged(one, published) : publishReported(one);
   try {
-    await publishStaged(run, published);
+    await attempt(doubtingCache(run));
   } catch (error) {
     if (!(error instanceof ContentGoneError)) throw error;
-    run.warn?.("note: the update needs files that are no longer in the cache; fetching them again");
-    await publishStaged(run, published);
+    run.warn?.(
+      "note: the update needs files that the cache lacks, or that may be damaged there; fetching them again",
+    );
+    await attempt(run);
   }
+}
+
+/** The time of a file may lag the clock by this much, milliseconds. */
+const fileTimeErrorMs = 50;
+
+/** Returns a run that replaces a published file only with one that it has fetched itself. */
+function doubtingCache(run: ImportRun): ImportRun {
+  const { source, staging, isDryRun } = run;
+  if (source.discardDoubtful === undefined || isDryRun) return run;
+  const startMs = Date.now() - fileTimeErrorMs;
+  const check = async (directory: string, { differences }: Comparison): Promise<void> => {
+    const paths: string[] = [];
+    for (const { path, before, after } of differences) {
+      const isReplaced =
+        before?.kind === "file" && after?.kind === "file" && before.digest !== after.digest;
+      if (isReplaced && (lstatIfPresent(join(directory, path))?.ctimeMs ?? startMs) < startMs)
+        paths.push(path);
+    }
+    if (paths.length > 0 && (await source.discardDoubtful?.(staging, paths)))
+      throw new ContentGoneError("CONFLICT", "the cache may be damaged; run the command again");
+  };
+  return {
+    ...run,
+    publish: (directory, hooks) =>
+      run.publish(directory, {
+        ...hooks,
+        onCompared: (comparison) =>
+          check(directory, comparison).then(() => hooks.onCompared(comparison)),
+      }),
+  };
 }
 
 async function publishReported(run: ImportRun): Promise<void> {
   const { staging, isKeeping, isStrict, filter = "" } = run;
   const journal = await ImportJournal.begin(staging, { isKeeping, isStrict, filter });
   try {
-    await publish(run, await run.fetch({ onChanged: (path) => journal.add(path) }), journal);
+    await publish(run, await run.fetch({ onChanged: (path) => journal.add(path) }), {
+      changedPaths: (client, treeRoot) => journal.changedPaths(client, treeRoot),
+      onCompared: (comparison) => journal.onCompared(comparison),
+    });
   } finally {
     journal.close();
   }

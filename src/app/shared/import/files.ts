@@ -102,6 +102,12 @@ export class RsyncSource implements Source {
     return staging;
   }
 
+  /** rsync compares only the size and the time of a file. */
+  async discardDoubtful(staging: string, paths: readonly string[]): Promise<boolean> {
+    for (const path of paths) await rm(join(staging, path), { force: true });
+    return true;
+  }
+
   async witness(claims: readonly Claim[], { work }: UpdateContent): Promise<readonly Mismatch[]> {
     await mkdir(work, { recursive: true });
     const directory = await mkdtemp(join(work, "rsync-"));

@@ -126,6 +126,11 @@ export interface Source {
   witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]>;
   /** For a registry: describes one package. Returns `undefined` for an invalid name. */
   lookUp?(name: string): Promise<RegistryPackage | undefined>;
+  /**
+   * Is told of files that would replace published ones, although this run has not written them. The cache may be
+   * damaged there. Returns whether it has discarded any, which the next {@link fetch} then gets anew.
+   */
+  discardDoubtful?(work: string, paths: readonly string[]): Promise<boolean>;
   /** Called if the result of the last {@link fetch} with this `work` was not published. */
   onNotPublished?(work: string): Promise<void>;
 }

@@ -1,5 +1,5 @@
 import { hash } from "node:crypto";
-import type { Stats } from "node:fs";
+import { existsSync, type Stats } from "node:fs";
 import {
   appendFile,
   lstat,
@@ -104,6 +104,11 @@ export class Staging {
   /** Whether this run has found the path at the source. */
   has(path: string): boolean {
     return this.#kept.has(path);
+  }
+
+  /** Whether an earlier run has found the path at the source, as far as this directory knows. */
+  had(path: string): boolean {
+    return this.published(path) !== undefined || existsSync(this.file(path));
   }
 
   /** Marks a path as present at the source, with its file up to date. `hashes` are those that it has matched. */

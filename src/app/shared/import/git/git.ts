@@ -85,6 +85,15 @@ export class GitSource implements Source {
     return published;
   }
 
+  /** A pack is named after its content, and shares its bytes with the clone. */
+  async discardDoubtful(work: string, paths: readonly string[]): Promise<boolean> {
+    const packs = paths.filter(isPackFile);
+    if (packs.length === 0) return false;
+    await rm(join(work, "clone"), { recursive: true, force: true });
+    for (const path of packs) await rm(join(work, "repository", path), { force: true });
+    return true;
+  }
+
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
     const clone = resolve(
       content.work,

@@ -4,10 +4,10 @@ import { unescape as decodePercent } from "node:querystring";
 import type { ArchiveResponse } from "../archive-transport.ts";
 import { SourceError } from "../source-error.ts";
 
-/** Returns host and path. Servers add and remove a final slash, `.html` and `index.html`, and redirect to HTTPS. */
+/** Returns host and path. Servers add and remove a final slash, `index.html` and a page's `.html`, and redirect to HTTPS. */
 function placeOf(url: string): string {
   const { hostname, pathname } = new URL(url);
-  return hostname + decodePercent(pathname).replace(/(\/index\.\w+|\.html?|\/)$/i, "");
+  return hostname + decodePercent(pathname).replace(/(\/index\.\w+|(?<=\/[^/.]+)\.html?|\/)$/i, "");
 }
 
 const isBelow = (place: string, directory: string): boolean => place.startsWith(`${directory}/`);
@@ -19,13 +19,24 @@ const otherPage = (url: string, page: string): SourceError =>
 
 /** Tells the redirects of an archive that has moved, or has aliases or mirrors, from those to such a page. */
 export class Redirects {
-  /** The root of the archive, and where its listing has been found. */
-  #moved: { readonly from: string; readonly to: string } | undefined;
+  #root: string | undefined;
+  /** Directory → where its listing has been found. Bound: the listed directories. */
+  readonly #moved = new Map<string, string>();
 
   #isInPlace(url: string, final: string): boolean {
     const [asked, found] = [placeOf(url), placeOf(final)];
-    const { from = asked, to = asked } = this.#moved ?? {};
-    return found === asked || (isBelow(asked, from) && found === to + asked.slice(from.length));
+    for (let end = asked.length; end > 0; end = asked.lastIndexOf("/", end - 1)) {
+      const to = this.#moved.get(asked.slice(0, end));
+      if (to !== undefined && found === to + asked.slice(end)) return true;
+    }
+    return found === asked;
+  }
+
+  /** A redirector sends the downloads of pages to its mirrors too, which have the archive below a path of their own. */
+  #isOnMirror(url: string, final: string): boolean {
+    const path = placeOf(url).slice(this.#root?.length ?? Infinity);
+    const isElsewhere = new URL(url).host !== new URL(final).host;
+    return /\.html?$/i.test(url) && isElsewhere && path !== "" && placeOf(final).endsWith(path);
   }
 
   /** Throws {@link SourceError} for a redirected listing that has no entries, or is that of a directory above. */
@@ -34,19 +45,17 @@ export class Redirects {
     final: string,
     { isRoot, isEmpty }: Record<"isRoot" | "isEmpty", boolean>,
   ): void {
+    if (isRoot) this.#root ??= placeOf(url);
     if (this.#isInPlace(url, final)) return;
     if (isEmpty || (!isRoot && isBelow(placeOf(url), placeOf(final)))) throw otherPage(url, final);
-    if (isRoot) this.#moved ??= { from: placeOf(url), to: placeOf(final) };
+    this.#moved.set(placeOf(url), placeOf(final));
   }
 
   /** Throws {@link SourceError}, and discards the body, for a file that is redirected to a web page elsewhere. */
   checkFile({ requestedUrl, url, headers, body }: ArchiveResponse): void {
     const isPage = /^text\/html/i.test(String(headers["content-type"]));
-    if (!isPage || this.#isInPlace(requestedUrl, url)) return;
-    // A redirector sends the downloads of a page to its mirrors too.
-    const [asked, found] = [new URL(requestedUrl), new URL(url)];
-    const tail = /(\/[^/]+)?\/[^/]+\.html?$/i.exec(asked.pathname)?.[0];
-    if (tail && asked.host !== found.host && found.pathname.endsWith(tail)) return;
+    if (!isPage || this.#isInPlace(requestedUrl, url) || this.#isOnMirror(requestedUrl, url))
+      return;
     body.on("error", () => undefined).destroy();
     throw otherPage(requestedUrl, url);
   }

@@ -90,7 +90,8 @@ function toRequest(
 ): PackageRequest | undefined {
   const { link, inBundle, resolved = "", version, integrity } = installed;
   if (link === true) return { elsewhere: "link" };
-  if (inBundle === true) return { elsewhere: "bundle" };
+  // What the project itself bundles comes from the registry.
+  if (inBundle === true && integrity === undefined) return { elsewhere: "bundle" };
   const [, scheme = "https"] = /^([a-z][a-z+]*):/.exec(resolved) ?? [];
   if (!/^https?$/.test(scheme) || tarballs.has(resolved)) return { elsewhere: scheme };
   const host = URL.canParse(resolved) ? new URL(resolved).host : undefined;

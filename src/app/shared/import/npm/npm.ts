@@ -93,9 +93,13 @@ export class NpmSource implements Source {
     const web = new ArchiveClient(this.#guard, progress);
     try {
       const [staging, needed] = [await Staging.open(work, published), new Set<string>()];
+      let leftOut = 0;
       await web.forEach(selection, async ([name, versions]) => {
         const upstream = await this.#fetchPackument(web, name);
-        if (upstream === undefined && isFromOtherRegistry(versions, this.#url))
+        // The lock file may know this registry under another name.
+        const isOurs =
+          !isFromOtherRegistry(versions, this.#url) || staging.had(`${name}/index.json`);
+        if (upstream === undefined && !isOurs && ++leftOut < selection.size)
           return progress.onNote?.(
             `left out, since the lock file has it from ${versions[0]?.host}: ${name}`,
           );
@@ -182,7 +186,7 @@ export class NpmSource implements Source {
 /** Whether a lock file names another registry for a package. npm writes its default registry to mean any registry. */
 function isFromOtherRegistry(versions: readonly Version[], url: string): boolean {
   const sameRegistry = ["registry.npmjs.org", new URL(url).host, undefined];
-  return versions.length > 0 && versions.every(({ host }) => !sameRegistry.includes(host));
+  return versions.every(({ host }) => !sameRegistry.includes(host));
 }
 
 /** Length of the longest packument that an importer may publish. */
@@ -191,18 +195,18 @@ function publishedBytesMax(upstream: Packument): number {
   return Buffer.byteLength(JSON.stringify(whole)) + versionBytesMax;
 }
 
-/** Package name → versions with the hashes that a lock file gives; none means all versions. */
+/** Package name → versions with the hashes that a lock file gives. */
 type RegistrySelection = ReadonlyMap<string, readonly Version[]>;
 type Version = Extract<PackageRequest, { readonly version: string }>;
 
+/** Stands for all versions. The hashes of a lock file apply to those too. */
+const allVersions: Version = { version: "" };
+
 /** Merges the requests for the same package. */
 function mergeRequests(selection: Selection): ReadonlyMap<string, readonly PackageRequest[]> {
-  const merged = new Map<string, readonly PackageRequest[]>();
-  for (const [name, requests] of selection) {
-    const earlier = merged.get(name);
-    const isAll = requests.length === 0 || earlier?.length === 0;
-    merged.set(name, isAll ? [] : [...(earlier ?? []), ...requests]);
-  }
+  const merged = new Map<string, PackageRequest[]>();
+  for (const [name, requests] of selection)
+    merged.getOrInsert(name, []).push(...(requests.length === 0 ? [allVersions] : requests));
   return merged;
 }
 
@@ -212,7 +216,7 @@ function selectFromRegistry(selection: Selection, { onNote }: ImportProgress): R
   const external: string[] = [];
   for (const [name, requests] of mergeRequests(selection)) {
     const versions = requests.filter((request) => "version" in request);
-    if (requests.length === 0 || versions.length > 0) selected.set(name, versions);
+    if (versions.length > 0) selected.set(name, versions);
     const others = requests.filter((request) => "elsewhere" in request);
     external.push(...others.map((request) => `${name} (${request.elsewhere})`));
   }
@@ -224,7 +228,7 @@ function selectFromRegistry(selection: Selection, { onNote }: ImportProgress): R
 interface PackageSelection {
   readonly name: string;
   readonly upstream: Packument;
-  /** Versions or tags; none means all versions. */
+  /** Versions, tags or {@link allVersions}. */
   readonly requests: readonly Version[];
 }
 
@@ -280,10 +284,10 @@ function resolveVersions(
         `the registry has no version of ${name}; it may have been unpublished`,
       ),
     });
-  if (requests.length === 0 || available.length === 0)
-    return new Map(available.map((version) => [version, []]));
-  const versions = new Map<string, readonly string[]>();
-  for (const { version: requested, integrity } of requests) {
+  const chosen = requests.includes(allVersions) ? available : [];
+  const versions = new Map<string, readonly string[]>(chosen.map((version) => [version, []]));
+  if (available.length === 0) return versions;
+  for (const { version: requested, integrity } of requests.filter((one) => one !== allVersions)) {
     const tags = upstream["dist-tags"];
     const version = (Object.hasOwn(tags, requested) ? tags[requested] : undefined) ?? requested;
     if (!Object.hasOwn(upstream.versions, version)) {

@@ -113,7 +113,9 @@ async function withIncluded(
 
 function readRequirements(lines: readonly string[], onNote: Note): readonly LockedProject[] {
   return lines
-    .filter((line) => line !== "" && !ignoredOption.test(line))
+    .filter(
+      (line) => line !== "" && (!ignoredOption.test(line) || /\s(-r|--requirement)/.test(line)),
+    )
     .flatMap((line) => {
       const rest = line.replace(hashOption, "").trim();
       const [, name, version] = (rest.includes("--hash") ? null : pinned.exec(rest)) ?? [];

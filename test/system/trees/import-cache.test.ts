@@ -1,0 +1,78 @@
+// Tier: ci
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { chmodSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { describe, test } from "node:test";
+import { freePorts } from "../../../src/app/host/setup/index.ts";
+import { endChild, endsWithUs } from "../../support/children.ts";
+import { put } from "../../support/clients/ecosystem.ts";
+import { useSoleWriter } from "../../support/hosts/sole-writer.ts";
+import { needTools, runTool } from "../../support/tools.ts";
+import { until } from "../../support/until.ts";
+
+describe("an import whose local files are damaged", () => {
+  const { at, net } = useSoleWriter();
+
+  /** Changes a byte of the cached file that matches, but not its size or its time. */
+  async function damage(pattern: string): Promise<void> {
+    const [file = ""] = globSync(at(pattern));
+    await runTool("touch", ["-r", file, at("time")]);
+    const bytes = readFileSync(file);
+    bytes.writeUInt8(bytes.readUInt8(5000) ^ 1, 5000);
+    chmodSync(file, 0o644);
+    writeFileSync(file, bytes);
+    await runTool("touch", ["-r", at("time"), file]);
+  }
+
+  test("publishes no damaged pack of git", async () => {
+    needTools("git");
+    const git = (...args: string[]) =>
+      runTool("git", ["-C", at("git"), "-c", "user.name=a", "-c", "user.email=a@b", ...args]);
+    await put(at("git/large"), randomBytes(20_000));
+    await git("init", "--quiet");
+    await git("add", "large");
+    const importing = async () => {
+      await git("commit", "--allow-empty", "-m", "next");
+      await net().must("import", "git", at("git"), "repo", "--cache", at("git-cache"));
+    };
+    await importing();
+    await damage("git-cache/*/clone/objects/pack/*.pack");
+    await importing();
+    await git("clone", "--quiet", `${net().host("w0").http}/repo/`, at("cloned"));
+    assert.deepEqual(readFileSync(at("cloned/large")), readFileSync(at("git/large")));
+  });
+
+  test("publishes no damaged file of rsync, after a failed run", async (t) => {
+    needTools("rsync");
+    const [[port], text] = [await freePorts(1), "x".repeat(9000)];
+    await put(at("module/d/file"), text);
+    const owner = `uid = ${process.getuid?.()}\ngid = ${process.getgid?.()}`;
+    const settings = `port = ${port}\naddress = 127.0.0.1\nuse chroot = no`;
+    await put(at("rsyncd.conf"), `${settings}\n[m]\npath = ${at("module")}\n${owner}\n`);
+    const flags = ["--daemon", "--no-detach", `--config=${at("rsyncd.conf")}`];
+    const daemon = endsWithUs(spawn("rsync", flags, { stdio: "ignore" }));
+    t.after(() => endChild(daemon, "SIGTERM"));
+    const url = `rsync://127.0.0.1:${port}/m/d/`;
+    const imports = async () =>
+      (await net().run("import", "rsync", url, "synced", "--cache", at("rsync-cache"))).code === 0;
+    await until(imports, 30_000, "the daemon listens");
+    await damage("rsync-cache/*/file");
+    renameSync(at("module/d"), at("module/away"));
+    assert.equal(await imports(), false);
+    renameSync(at("module/away"), at("module/d"));
+    assert.equal(await imports(), true);
+    assert.equal(await net().must("cat", "synced/file"), text);
+  });
+
+  test("counts a lost file of --exclude-from as a failure", async () => {
+    await put(at("plain/file"), "x");
+    await put(at("excluded"), "*.tmp\n");
+    const flags = ["--exclude-from", at("excluded"), "--metrics-file", at("m.prom")];
+    await net().must("import", "dir", at("plain"), "plain", ...flags);
+    rmSync(at("excluded"));
+    const { stderr } = await net().run("import", "dir", at("plain"), "plain", ...flags);
+    assert.match(stderr, /--exclude-from: cannot read/);
+    assert.match(readFileSync(at("m.prom"), "utf8"), /^\w+failures\S+ 1$/m);
+  });
+});
