@@ -9,7 +9,7 @@ const special = new RegExp(`${colour}|${invisibleCharacter}`, "gu");
 const unseenOnly = new RegExp(`(?!\\n)(?:${invisibleCharacter})`, "gu");
 
 /** User and password in a URL. */
-const login = /(\bhttps?:\/\/)[^\s/]*@/g;
+const login = /(\bhttps?:\/\/)(?!USER:PASSWORD@HOST\b)[^\s/]*@/g;
 
 /**
  * Makes text from other hosts safe for a terminal: it cannot move the cursor, retitle the window or hide characters,

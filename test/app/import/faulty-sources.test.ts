@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { hash } from "node:crypto";
 import { once } from "node:events";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -138,6 +139,7 @@ async function withImports(
   archive: FaultyArchive,
   work: (
     run: (progress?: ImportProgress) => Promise<Record<string, string> | undefined>,
+    staging: string,
   ) => Promise<void>,
 ): Promise<void> {
   const server = createServer((socket) => {
@@ -152,7 +154,17 @@ async function withImports(
       assert.ok(error instanceof SourceError, String(error));
       return undefined;
     });
-  await work(run).finally(() => rm(staging, { recursive: true }).finally(() => server.close()));
+  await work(run, staging).finally(() =>
+    rm(staging, { recursive: true }).finally(() => server.close()),
+  );
+}
+
+/** Damages the unfinished downloads. */
+function zeroPartialFiles(staging: string): void {
+  for (const file of globSync(join(staging, "partial/*")).filter(
+    (name) => !name.endsWith(".validator"),
+  ))
+    writeFileSync(file, readFileSync(file).fill(0));
 }
 
 /** Returns the version of each file, -1 for bytes that the archive has never had. */
@@ -171,10 +183,11 @@ test("an import from a faulty server has whole files, or fails", async () => {
   // The imports mostly wait between their attempts.
   const tryScript = (faults: Fault[][]) => {
     const archive = new FaultyArchive(faults);
-    return withImports(archive, async (run) => {
+    return withImports(archive, async (run, staging) => {
       for (let i = 0; i < 3; i++) {
         const texts = await run();
         outcomes[texts ? "succeeded" : "failed"]++;
+        if (texts === undefined && i === 1) zeroPartialFiles(staging);
         assert.ok(!(texts && versionsIn(texts).includes(-1)), JSON.stringify(faults));
       }
       archive.heal();

@@ -274,7 +274,7 @@ describe("imports from npm registries", () => {
     await assert.rejects(imported({ lock }), /is not JSON; --lock takes a package-lock\.json/);
   });
 
-  test("a package is not left out as another registry's, if this one has had it or has none", async () => {
+  test("a package of another host is left out, unless this registry has none at all", async () => {
     const entries = ["p", "q"].map((name) => {
       serve(name, usual(name, "1.0.0"));
       return [
@@ -284,14 +284,10 @@ describe("imports from npm registries", () => {
     });
     const lock = join(work, "proxied-lock.json");
     await writeFile(lock, JSON.stringify({ packages: Object.fromEntries(entries) }));
-    const again = async () =>
-      (await openSource({ kind: "npm", url }, { lock })).fetch(join(work, "had"), {});
-    await again();
     answers.delete("/p");
-    await assert.rejects(again(), /has no package p/);
     assert.match((await imported({ lock })).notes, /the lock file has it from proxy.invalid: p/);
     answers.delete("/q");
-    await assert.rejects(imported({ lock }), /has no package/);
+    await assert.rejects(imported({ lock }), /lacks 2 of the 2 packages/);
   });
 
   test("the SHA-1 in the URL of an old yarn.lock counts", async () => {

@@ -82,6 +82,24 @@ describe("a witnessed import with --add", () => {
     assert.match(await net.must("ls", "npm/a/-"), /a-1\.0\.0\.tgz/);
   });
 
+  test("what a repository has kept stands in only for the same version and hash", async () => {
+    await failureOf(run("npm", "--add", "--keep", "--package", "a@9.0.0", "b"), 1, /a@9\.0\.0/);
+    const lock = join(work, "kept.json");
+    for (const [main, code] of [
+      [{}, 0],
+      [{ main: "other" }, 1],
+    ] as const) {
+      const integrity = `sha512-${createHash("sha512")
+        .update(npmOf("a", "1.0.0", main))
+        .digest("base64")}`;
+      await put(
+        lock,
+        JSON.stringify({ packages: { "node_modules/a": { version: "1.0.0", integrity } } }),
+      );
+      assert.equal((await run("npm", "--add", "--keep", "--lock", lock)).code, code);
+    }
+  });
+
   test("a version that returns is listed again, and an outage withdraws nothing", async () => {
     await offer("a", ["1.0.0", "3.0.0"]);
     await outputOf(run("npm", "--add", "--package", "a@3.0.0"));

@@ -1,13 +1,14 @@
 // Tier: ci
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { randomBytes } from "node:crypto";
+import { hash, randomBytes } from "node:crypto";
 import { chmodSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { freePorts } from "../../../src/app/host/setup/index.ts";
 import { endChild, endsWithUs } from "../../support/children.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { useSoleWriter } from "../../support/hosts/sole-writer.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 import { needTools, runTool } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
@@ -41,6 +42,75 @@ describe("an import whose local files are damaged", () => {
     await importing();
     await git("clone", "--quiet", `${net().host("w0").http}/repo/`, at("cloned"));
     assert.deepEqual(readFileSync(at("cloned/large")), readFileSync(at("git/large")));
+  });
+
+  test("does not touch a git repository around a damaged clone", async () => {
+    const git = (...args: string[]) => runTool("git", ["-C", at("cloned"), ...args]);
+    const flags = ["--cache", at("cloned/cache")];
+    await git("branch", "unpushed");
+    await net().must("import", "git", at("git"), "inside", ...flags);
+    for (const head of globSync(at("cloned/cache/*/clone/HEAD"))) writeFileSync(head, "");
+    await net().must("import", "git", at("git"), "inside", ...flags);
+    assert.match((await git("branch")).stdout, /unpushed/);
+  });
+
+  test("publishes no file that was damaged after a dry run", async (t) => {
+    const text = "y".repeat(9000);
+    const url = await serveFor(t, (request, response) =>
+      request.url === "/"
+        ? response.writeHead(200, { "content-type": "text/html" }).end('<a href="f">f</a>')
+        : response.writeHead(200, { etag: '"1"' }).end(text),
+    );
+    for (const [kind, from, pattern] of [
+      ["http", url, "tree/f"],
+      ["git", at("git"), "clone/objects/pack/*.pack"],
+    ] as const) {
+      const args = ["import", kind, from, `dry-${kind}`, "--cache", at(`dry-${kind}`)];
+      await net().must(...args, "--dry-run");
+      await damage(`dry-${kind}/*/${pattern}`);
+      await net().must(...args);
+    }
+    assert.equal(await net().must("cat", "dry-http/f"), text);
+    const args = ["clone", "--quiet", `${net().host("w0").http}/dry-git/`, at("dry-clone")];
+    assert.equal((await runTool("git", args)).code, 0);
+  });
+
+  test("asks the tree, and not its cache, what an archive has had", async (t) => {
+    const index = `Package: p\nFilename: p.deb\nSize: 1\nSHA256: ${hash("sha256", "p")}\n`;
+    const names = ["main", "contrib"].map((name) => `${name}/binary-all/Packages`);
+    const lines = names.map((name) => ` ${hash("sha256", index)} ${index.length} ${name}\n`);
+    const files = new Map([
+      ["/p.deb", "p"],
+      [
+        "/dists/s/Release",
+        `Components: main contrib\nArchitectures: all\nSHA256:\n${lines.join("")}`,
+      ],
+      ["/dists/s/Release.gpg", "signature"],
+      ...names.map((name) => [`/dists/s/${name}`, index] as const),
+    ]);
+    let lost = "";
+    const url = await serveFor(t, (request, response) => {
+      const text = request.url === lost ? undefined : files.get(request.url ?? "");
+      response.writeHead(text ? 200 : 404).end(text);
+    });
+    let caches = 0;
+    const run = (...flags: string[]) =>
+      net().run(
+        "import",
+        "apt",
+        url,
+        "debian",
+        "--suite",
+        "s",
+        "--cache",
+        at(`apt-${caches++}`),
+        ...flags,
+      );
+    assert.equal((await run()).code, 0);
+    for (lost of ["/dists/s/Release.gpg", `/dists/s/${names[1]}`])
+      assert.match((await run()).stderr, /the source has lost .* --no-strict/);
+    assert.equal((await run("--no-strict")).code, 0);
+    assert.equal((await run()).code, 0);
   });
 
   test("publishes no damaged file of rsync, after a failed run", async (t) => {

@@ -129,14 +129,31 @@ async function refuseUnknown(
   { directory, hasVersion }: UpstreamIndex,
   { edit, refuse }: Merge,
 ): Promise<void> {
-  for (const { version, error, isFault } of absences) {
+  for (const { version, error, isFault, matches } of absences) {
     const names = [
       ...(await edit.list(directory)),
       ...(await edit.list(`${removedDirectory}/${directory}`)),
     ];
-    if (isFault || !names.some((name) => version === undefined || hasVersion(name, version)))
+    const known = names.filter((name) => version === undefined || hasVersion(name, version));
+    const paths = known.map((name) => `${directory}/${name}`);
+    if (isFault || known.length === 0 || (matches && (await contradicts(paths, matches, edit))))
       refuse(error);
   }
+}
+
+/** Whether the repository has some of these files, and none with a hash from the lock file. */
+async function contradicts(
+  paths: readonly string[],
+  matches: NonNullable<FetchedPackage["absences"][number]["matches"]>,
+  edit: Merge["edit"],
+): Promise<boolean> {
+  let hasOther = false;
+  for (const path of paths) {
+    const file = await edit.files.file(path);
+    if (file !== undefined && (await matches(file.digest, () => edit.read(path)))) return false;
+    hasOther ||= file !== undefined;
+  }
+  return hasOther;
 }
 
 async function addVersion(

@@ -126,7 +126,8 @@ export class ArchiveTransport {
     const existing = this.#dispatchers.get(proxy ?? "");
     if (existing !== undefined) return existing;
     const options = {
-      connections: concurrentRequestsMax,
+      // Each download may need a second request before it reads its body.
+      connections: 2 * concurrentRequestsMax,
       headersTimeout: idleTimeoutMs,
       bodyTimeout: idleTimeoutMs,
     };

@@ -92,7 +92,7 @@ export class Download implements Sink {
   readonly expectedLength: number | undefined;
   readonly #options: DownloadOptions;
   readonly #file: string;
-  /** For bytes without a hash: the file that says how many of them are durable, and of which version. */
+  /** For bytes without a hash: the file that says how many of them are durable, their hash, and their version. */
   readonly #record: string;
   readonly #handle: FileHandle;
   #hash: Hash;
@@ -124,19 +124,25 @@ export class Download implements Sink {
   async #readEarlierBytes(): Promise<void> {
     const { size } = await this.#handle.stat();
     if (size === 0) return;
-    if (this.isVerified) {
-      await pipeline(createReadStream(this.#file), async (pieces) => {
-        for await (const piece of pieces) this.#hash.update(piece);
-      });
-      this.length = size;
-      return;
-    }
+    if (this.isVerified) return this.#hashEarlierBytes(size);
     const record = await readFile(this.#record, "utf8").catch(() => "");
-    const [, length = 0, total, validator] = /^(\d+) (\d*) ([ -~]+)\n$/.exec(record) ?? [];
-    this.length = Number(length) <= size ? Number(length) : 0;
+    const [, length = 0, total, digest, validator] =
+      /^(\d+) (\d*) (\w{64}) ([ -~]+)\n$/.exec(record) ?? [];
     this.#recordedLength = Number(length);
+    await this.#handle.truncate(Math.min(Number(length), size));
+    await this.#hashEarlierBytes(Math.min(Number(length), size));
+    if (this.digest !== digest) return this.restart({});
     this.version = { validator, totalBytes: total ? Number(total) : undefined };
-    await this.#handle.truncate(this.length);
+  }
+
+  async #hashEarlierBytes(length: number): Promise<void> {
+    for await (const piece of createReadStream(this.#file)) this.#hash.update(piece);
+    this.length = length;
+  }
+
+  /** The hash of the bytes so far: SHA-256, unless the index gives another one. */
+  get digest(): string {
+    return this.#hash.copy().digest("hex");
   }
 
   async restart(version: Version): Promise<void> {
@@ -174,7 +180,7 @@ export class Download implements Sink {
     if (size !== undefined && this.length !== size)
       throw new OtherBytesError(`${this.#options.url} has ${this.length} bytes, not ${size}`);
     const expectedHash = strongestHash(this.#options.expected);
-    if (expectedHash !== undefined && this.#hash.copy().digest("hex") !== expectedHash.hex)
+    if (expectedHash !== undefined && this.digest !== expectedHash.hex)
       throw new OtherBytesError(
         `${this.#options.url} does not match the hash in its index; the archive may be updating`,
       );
@@ -188,7 +194,7 @@ export class Download implements Sink {
     if (this.isVerified || validator === undefined) return;
     await this.#handle.sync();
     this.#recordedLength = this.length;
-    await writeFile(this.#record, `${this.length} ${totalBytes} ${validator}\n`);
+    await writeFile(this.#record, `${this.length} ${totalBytes} ${this.digest} ${validator}\n`);
   }
 
   async discard(): Promise<void> {

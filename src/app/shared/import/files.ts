@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { lstat, mkdir, mkdtemp, readlink, realpath, rm, stat } from "node:fs/promises";
+import { lstat, lutimes, mkdir, mkdtemp, readlink, realpath, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { run, transferHoursMax } from "./command.ts";
@@ -102,9 +102,9 @@ export class RsyncSource implements Source {
     return staging;
   }
 
-  /** rsync compares only the size and the time of a file. */
-  async discardDoubtful(staging: string, paths: readonly string[]): Promise<boolean> {
-    for (const path of paths) await rm(join(staging, path), { force: true });
+  /** With another time, rsync compares a file with the source's, and transfers only the differences. */
+  async recheck(staging: string, paths: Iterable<string>): Promise<boolean> {
+    for (const path of paths) await lutimes(join(staging, path), 1, 1);
     return true;
   }
 

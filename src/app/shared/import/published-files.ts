@@ -39,6 +39,8 @@ export interface Validator {
   /** The `Last-Modified` header, verbatim. */
   readonly modified?: string | undefined;
   readonly size: number;
+  /** Of a file without a hash in an index, until it is published. */
+  readonly sha256?: string | undefined;
 }
 
 /** How a later import can tell that the source still has the same file. */

@@ -50,6 +50,10 @@ export type RegistryPackage = { readonly name: string } & (
 /** A requested package or version that the registry lacks. */
 export interface Absence {
   readonly version?: string;
+  /** Whether a file of that version, which a repository has kept, has a hash from the lock file. */
+  readonly matches?:
+    | ((sha256: string, read: () => Promise<Buffer | undefined>) => Promise<boolean>)
+    | undefined;
   /** Whether the registry has other bytes, which is no withdrawal. */
   readonly isFault?: boolean;
   readonly error: SourceError;
@@ -106,6 +110,8 @@ export interface ImportProgress {
   readonly onNote?: (text: string) => void;
   /** Reports a path of the source that is omitted. */
   readonly onOmitted?: (path: string, why: string) => void;
+  /** Reports a path that the source need not have, unless it had it before. Only the published tree can tell. */
+  readonly onMissing?: (path: string, why: string) => void;
   /** Reports a path that may have been added, changed or removed; `undefined` if it has no valid name. */
   readonly onChanged?: (path: string | undefined) => void;
 }
@@ -127,10 +133,10 @@ export interface Source {
   /** For a registry: describes one package. Returns `undefined` for an invalid name. */
   lookUp?(name: string): Promise<RegistryPackage | undefined>;
   /**
-   * Is told of files that would replace published ones, although this run has not written them. The cache may be
-   * damaged there. Returns whether it has discarded any, which the next {@link fetch} then gets anew.
+   * Is told of files that would be published, although this run has not written them. They may have been damaged in the
+   * cache. Returns whether another {@link fetch} must come first, which repairs them.
    */
-  discardDoubtful?(work: string, paths: readonly string[]): Promise<boolean>;
+  recheck?(work: string, paths: Iterable<string>): Promise<boolean>;
   /** Called if the result of the last {@link fetch} with this `work` was not published. */
   onNotPublished?(work: string): Promise<void>;
 }

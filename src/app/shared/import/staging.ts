@@ -1,5 +1,5 @@
 import { hash } from "node:crypto";
-import { existsSync, type Stats } from "node:fs";
+import type { Stats } from "node:fs";
 import {
   appendFile,
   lstat,
@@ -32,6 +32,7 @@ const storedValidator = v.object({
   etag: v.optional(v.string()),
   modified: v.optional(v.string()),
   size: v.number(),
+  sha256: v.optional(v.string()),
   file: v.string(),
 });
 const validatorsFile = v.record(v.string(), storedValidator);
@@ -106,11 +107,6 @@ export class Staging {
     return this.#kept.has(path);
   }
 
-  /** Whether an earlier run has found the path at the source, as far as this directory knows. */
-  had(path: string): boolean {
-    return this.published(path) !== undefined || existsSync(this.file(path));
-  }
-
   /** Marks a path as present at the source, with its file up to date. `hashes` are those that it has matched. */
   keep(path: string, hashes: readonly string[] = []): void {
     this.#kept.add(path);
@@ -164,7 +160,8 @@ export class Staging {
   /** Records a validator at once, so that the next run keeps the file although this one fails. */
   async #remember(path: string, validator: StoredValidator): Promise<void> {
     this.#validators.set(path, validator);
-    if ((validator.etag ?? validator.modified) === undefined) return;
+    // An index may be the reason why this run fails.
+    if (this.#pinned.has(path) || (validator.etag ?? validator.modified) === undefined) return;
     await appendFile(journalOf(this.#directory), `\n${JSON.stringify({ [path]: validator })}`);
   }
 

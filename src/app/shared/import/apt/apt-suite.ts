@@ -1,7 +1,7 @@
-import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { limits } from "../../../../core/base/index.ts";
 import { type ArchiveClient, type ExpectedContent, urlBelow } from "../http/archive-client.ts";
+import { OtherPageError } from "../http/redirects.ts";
 import type { ImportProgress } from "../source.ts";
 import { SourceError } from "../source-error.ts";
 import type { Staging } from "../staging.ts";
@@ -68,7 +68,10 @@ export class Suite {
   async fetchRelease(): Promise<Release | undefined> {
     const { url, staging, keyring, progress } = this.#context;
     for (const name of releaseNames)
-      await this.#fetchIndex(this.#dist + name, { max: releaseBytesMax });
+      await this.#fetchIndex(this.#dist + name, { max: releaseBytesMax }).catch(asAbsence);
+    const signatures = ["InRelease", "Release.gpg"].map((name) => this.#dist + name);
+    for (const path of signatures.some((one) => staging.has(one)) ? [] : signatures)
+      progress.onMissing?.(path, "the suite has no other signature");
     const found = releaseNames.find((name) => staging.has(this.#dist + name));
     const hasRelease = found !== undefined && found !== "Release.gpg";
     if (!hasRelease && this.isFlat && keyring === undefined) return undefined;
@@ -205,12 +208,10 @@ export class Suite {
     [path = "", ...names]: readonly string[],
     expected: ExpectedContent,
   ): Promise<boolean> {
-    try {
-      return await this.#fetchIndex(path, expected);
-    } catch (error) {
-      for (const name of names) if (await this.#fetchIndex(path, expected, name)) return true;
-      throw error;
-    }
+    const byName = this.#fetchIndex(path, expected);
+    if (await byName.catch(() => false)) return true;
+    for (const name of names) if (await this.#fetchIndex(path, expected, name)) return true;
+    return byName;
   }
 
   /** Reports each reason once: a large archive has hundreds of indices. */
@@ -223,18 +224,24 @@ export class Suite {
 
   /** Reports an index of which no variant exists. Archives need not store an empty one. */
   #reportMissing(group: IndexVariants, skipped: SkippedIndices): void {
-    const { components, architectures, progress, staging } = this.#context;
+    const { components, architectures, progress } = this.#context;
     const [{ name }] = group;
     if (group.some((index) => index.expected.size === 0)) return;
     const reason = "the Release file names it, but it does not exist";
-    // Release files also list indices that an archive never had, such as those of ports. One that existed before may
-    // come back.
-    const existedBefore = group.some((index) => existsSync(staging.file(this.#dist + index.name)));
-    const hasSelection = components.length > 0 || architectures.length > 0;
-    if ((hasSelection || existedBefore) && packageIndexKind(name) !== undefined)
-      progress.onOmitted?.(this.#dist + name, reason);
-    else addSkipped(skipped, name, reason);
+    const isOfPackages = packageIndexKind(name) !== undefined;
+    if (isOfPackages && components.length + architectures.length > 0)
+      return progress.onOmitted?.(this.#dist + name, reason);
+    // Release files also list indices that an archive never had, such as those of ports.
+    addSkipped(skipped, name, reason);
+    for (const index of isOfPackages ? group : [])
+      progress.onMissing?.(this.#dist + index.name, reason);
   }
+}
+
+/** Some servers redirect to their home page instead of responding with 404. */
+function asAbsence(error: unknown): false {
+  if (!(error instanceof OtherPageError)) throw error;
+  return false;
 }
 
 /** Reason → names of the indices that were not imported for it. */

@@ -101,7 +101,9 @@ export function git(
   options: Omit<Parameters<typeof run>[2] & object, "cwd"> = {},
 ): Promise<Buffer> {
   const env = { ...options.env, GIT_NO_REPLACE_OBJECTS: "1" };
-  return run("git", [...settings, ...args], { ...options, env, cwd: clone });
+  // Git would take a repository above a damaged clone in its place, which may be the user's own.
+  const place = args[0] === "clone" ? [] : [`--git-dir=${clone}`];
+  return run("git", [...place, ...settings, ...args], { ...options, env, cwd: clone });
 }
 
 /** Runs git with a connection to the source. */
@@ -133,7 +135,7 @@ const authorizationEnv = (url: string, login: Login): Readonly<Record<string, st
 
 /** Clones a repository or updates its clone: all references, and every object that they need. */
 export async function syncClone(clone: string, origin: Origin): Promise<RemoteInfo> {
-  const exists = existsSync(join(clone, "HEAD"));
+  const exists = await isRepository(clone);
   // Earlier releases copied a repository on the same disk, without the objects that it borrows from others.
   if (exists && !existsSync(join(clone, "objects/info/alternates"))) {
     const all = "+refs/*:refs/*";
@@ -151,6 +153,12 @@ export async function syncClone(clone: string, origin: Origin): Promise<RemoteIn
   await git(clone, ["pack-refs", "--all", "--prune"]);
   await git(clone, ["update-server-info"]);
   return remote;
+}
+
+/** A crash can leave `HEAD` empty. */
+async function isRepository(clone: string): Promise<boolean> {
+  if (!existsSync(join(clone, "HEAD"))) return false;
+  return (await git(clone, ["rev-parse", "--git-dir"], { allowedExitCodes: [128] })).length > 0;
 }
 
 /** Clones into a temporary directory first, so that an interrupted clone is never mistaken for a complete one. */

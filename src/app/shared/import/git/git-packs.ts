@@ -1,5 +1,9 @@
+import { createHash } from "node:crypto";
+import { createReadStream } from "node:fs";
 import { readdir, readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
+import { pipeline } from "node:stream/promises";
 
 /** A repository with more packs than this gets its small ones merged. */
 const packsMax = 5;
@@ -24,6 +28,16 @@ export async function listPacks(repository: string): Promise<readonly Pack[]> {
       bytes: (await stat(join(directory, file))).size,
     })),
   );
+}
+
+/** A pack and its index each end with the hash of what precedes it (gitformat-pack). */
+export async function hasValidChecksum(file: string): Promise<boolean> {
+  const [algorithm, bytes] = /[0-9a-f]{64}\.\w+$/.test(file) ? ["sha256", 32] : ["sha1", 20];
+  const start = (await stat(file)).size - bytes;
+  if (start <= 0) return false;
+  const hash = createHash(algorithm);
+  await pipeline(createReadStream(file, { end: start - 1 }), hash);
+  return hash.digest().equals(await buffer(createReadStream(file, { start })));
 }
 
 /**

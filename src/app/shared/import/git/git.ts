@@ -29,7 +29,7 @@ import {
   syncClone,
 } from "./git-clone.ts";
 import { findExternalContent } from "./git-notes.ts";
-import { listPacks, packsToPublish } from "./git-packs.ts";
+import { hasValidChecksum, listPacks, packsToPublish } from "./git-packs.ts";
 import { parseExactly, parseReferences } from "./git-references.ts";
 
 const looseBytesMax = 1024 * 1024 * 1024;
@@ -77,6 +77,7 @@ export class GitSource implements Source {
     const packs = (await listPacks(clone)).map(({ name }) => name);
     for (const path of [...metadataFiles, ...packFiles(packs)]) {
       if (await isCopied(join(clone, path), join(published, path))) continue;
+      await requireIntact(work, join("clone", path));
       if (isDumb && path.endsWith(".pack")) await checkPack(clone, path);
       await copy(path, { from: clone, to: published, progress });
     }
@@ -85,13 +86,11 @@ export class GitSource implements Source {
     return published;
   }
 
-  /** A pack is named after its content, and shares its bytes with the clone. */
-  async discardDoubtful(work: string, paths: readonly string[]): Promise<boolean> {
-    const packs = paths.filter(isPackFile);
-    if (packs.length === 0) return false;
-    await rm(join(work, "clone"), { recursive: true, force: true });
-    for (const path of packs) await rm(join(work, "repository", path), { force: true });
-    return true;
+  async recheck(work: string, paths: Iterable<string>): Promise<boolean> {
+    let isDamaged = false;
+    for (const path of paths)
+      isDamaged = (await discardIfDamaged(work, join("repository", path))) || isDamaged;
+    return isDamaged;
   }
 
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
@@ -127,6 +126,18 @@ async function refuseLostReferences(
 }
 
 const isPackFile = (path: string): boolean => /\.(pack|idx)$/.test(path);
+
+/** Discards a pack or an index with a wrong checksum, and the clone, which shares its bytes. Returns whether it did. */
+async function discardIfDamaged(work: string, path: string): Promise<boolean> {
+  if (!isPackFile(path) || (await hasValidChecksum(join(work, path)))) return false;
+  for (const one of [path, "clone"]) await rm(join(work, one), { recursive: true, force: true });
+  return true;
+}
+
+async function requireIntact(work: string, path: string): Promise<void> {
+  if (await discardIfDamaged(work, path))
+    throw new SourceError(`${join(work, path)} was damaged, and is discarded; import again`);
+}
 
 /** Packs never change, but an interrupted import may have copied a part of one. */
 async function isCopied(from: string, to: string): Promise<boolean> {

@@ -32,7 +32,7 @@ import {
 import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
-import { Redirects } from "./redirects.ts";
+import { mediaTypeOf, Redirects } from "./redirects.ts";
 
 export { DirectoryError, type ExpectedContent };
 
@@ -148,11 +148,27 @@ export class ArchiveClient {
         throw error;
       });
       if (response === undefined) return undefined;
-      if (options.isFile === true && sink.isVerified !== true) this.redirects.checkFile(response);
+      if (options.isFile === true && sink.isVerified !== true) await this.#checkRedirect(response);
       await resumption.receive(response);
       return response;
     };
     return this.#withRetries(attempt, () => resumption.hasProgressed());
+  }
+
+  async #checkRedirect(response: ArchiveResponse): Promise<void> {
+    const discard = ({ body }: ArchiveResponse): void =>
+      void body.on("error", () => undefined).destroy();
+    const typeAt = async (url: string): Promise<string | undefined> => {
+      const other = await this.#requests.request(url);
+      discard(other);
+      return other.statusCode === 200 ? mediaTypeOf(other) : undefined;
+    };
+    // The body is read later.
+    response.body.on("error", () => undefined);
+    await this.redirects.checkFile(response, typeAt).catch((error: unknown) => {
+      discard(response);
+      throw error;
+    });
   }
 
   /** Fetches a document of at most `max` bytes. */
@@ -165,8 +181,7 @@ export class ArchiveClient {
     const response = await this.#transfer(url, sink, { headers });
     if (response === undefined) return undefined;
     this.#progress.onBytes?.(sink.length);
-    const [type = ""] = String(response.headers["content-type"] ?? "").split(";", 1);
-    return { bytes: sink.bytes(), type: type.trim().toLowerCase(), url: response.url };
+    return { bytes: sink.bytes(), type: mediaTypeOf(response), url: response.url };
   }
 
   /**
@@ -191,7 +206,10 @@ export class ArchiveClient {
     }
     const stored =
       strongestHash(expected) === undefined ? await staging.validatorOf(path) : undefined;
-    if (stored !== undefined && (await this.#isUnchanged(url, stored))) {
+    const isIntact =
+      stored?.sha256 === undefined ||
+      (await fileMatches(staging.file(path), { sha256: stored.sha256 }));
+    if (stored !== undefined && isIntact && (await this.#isUnchanged(url, stored))) {
       staging.keep(path);
       return true;
     }
@@ -230,12 +248,10 @@ export class ArchiveClient {
       const response = await this.#transfer(url, download, { isFile: true });
       if (response === undefined) return void (await download.discard());
       await download.finish(files.temporary);
-      const { etag, modified } = validatorsOf(response);
-      const modifiedMs = Date.parse(modified ?? "");
+      const modifiedMs = Date.parse(validatorsOf(response).modified ?? "");
       if (!Number.isNaN(modifiedMs))
         await utimes(files.temporary, new Date(), new Date(modifiedMs));
-      // Many servers make the entity tag from the date too.
-      return { ...(isSettled(response) && { etag, modified }), size: download.length };
+      return validatorOf(response, download);
     } catch (error) {
       const isInterrupted = error instanceof SourceError && !(error instanceof OtherBytesError);
       await (isInterrupted ? download.keep() : download.discard());
@@ -317,6 +333,19 @@ function validatorsOf({ headers }: ArchiveResponse): Partial<Validator> {
     etag: header("etag"),
     modified: header("last-modified"),
     ...(length === undefined ? {} : { size: Number(length) }),
+  };
+}
+
+function validatorOf(
+  response: ArchiveResponse,
+  { length, isVerified, digest }: Download,
+): Validator {
+  const { etag, modified } = validatorsOf(response);
+  // Many servers make the entity tag from the date too.
+  return {
+    ...(isSettled(response) && { etag, modified }),
+    size: length,
+    ...(!isVerified && { sha256: digest }),
   };
 }
 

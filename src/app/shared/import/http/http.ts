@@ -178,9 +178,6 @@ export class HttpSource implements Source {
     const page = `${urlBelow(this.#url, path).replace(/\/+$/, "")}/`;
     const names = new Set<string>();
     for await (const listingPage of this.#fetchPages(web, page, path === "")) {
-      const { anchors, url } = listingPage;
-      const isEmpty = !anchors.some(({ href }) => childLink(url, href));
-      web.redirects.checkListing(page, url, { isRoot: path === "", isEmpty });
       for (const name of entryNames(listingPage, path, progress)) names.add(name);
       if (names.size > limits.changesMax)
         throw new SourceError(`${page} has more than ${limits.changesMax} paths`);
@@ -216,7 +213,11 @@ export class HttpSource implements Source {
     if (document === undefined)
       throw new SourceError(`${page} is listed, but does not exist; the source may be updating`);
     if (document.type !== "text/html") throw new SourceError(`${page} is not a directory listing`);
-    return { anchors: parseAnchors(document.bytes.toString(), document.url), url: document.url };
+    const { url } = document;
+    const anchors = parseAnchors(document.bytes.toString(), url);
+    const isEmpty = !anchors.some(({ href }) => childLink(url, href));
+    web.redirects.checkListing(page, url, { isRoot, isEmpty });
+    return { anchors, url };
   }
 
   async witness(claims: readonly Claim[]): Promise<readonly Mismatch[]> {

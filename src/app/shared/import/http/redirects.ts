@@ -1,5 +1,6 @@
 // A server under maintenance, or one that wants a login, redirects every request to a page of its own, with status 200.
 
+import { randomUUID } from "node:crypto";
 import { unescape as decodePercent } from "node:querystring";
 import type { ArchiveResponse } from "../archive-transport.ts";
 import { SourceError } from "../source-error.ts";
@@ -12,31 +13,27 @@ function placeOf(url: string): string {
 
 const isBelow = (place: string, directory: string): boolean => place.startsWith(`${directory}/`);
 
+/** A request has ended at a page that is not what it asked for. */
+export class OtherPageError extends SourceError {}
+
 const otherPage = (url: string, page: string): SourceError =>
-  new SourceError(
+  new OtherPageError(
     `${url} redirects to another page, ${page.replace(/[?#].*/, "")}; the source may be under maintenance, so try again later, or leave that path out with --exclude`,
   );
 
 /** Tells the redirects of an archive that has moved, or has aliases or mirrors, from those to such a page. */
 export class Redirects {
-  #root: string | undefined;
   /** Directory → where its listing has been found. Bound: the listed directories. */
   readonly #moved = new Map<string, string>();
 
   #isInPlace(url: string, final: string): boolean {
     const [asked, found] = [placeOf(url), placeOf(final)];
+    if (new URL(url).search !== new URL(final).search) return false;
     for (let end = asked.length; end > 0; end = asked.lastIndexOf("/", end - 1)) {
       const to = this.#moved.get(asked.slice(0, end));
       if (to !== undefined && found === to + asked.slice(end)) return true;
     }
     return found === asked;
-  }
-
-  /** A redirector sends the downloads of pages to its mirrors too, which have the archive below a path of their own. */
-  #isOnMirror(url: string, final: string): boolean {
-    const path = placeOf(url).slice(this.#root?.length ?? Infinity);
-    const isElsewhere = new URL(url).host !== new URL(final).host;
-    return /\.html?$/i.test(url) && isElsewhere && path !== "" && placeOf(final).endsWith(path);
   }
 
   /** Throws {@link SourceError} for a redirected listing that has no entries, or is that of a directory above. */
@@ -45,18 +42,30 @@ export class Redirects {
     final: string,
     { isRoot, isEmpty }: Record<"isRoot" | "isEmpty", boolean>,
   ): void {
-    if (isRoot) this.#root ??= placeOf(url);
     if (this.#isInPlace(url, final)) return;
     if (isEmpty || (!isRoot && isBelow(placeOf(url), placeOf(final)))) throw otherPage(url, final);
     this.#moved.set(placeOf(url), placeOf(final));
   }
 
-  /** Throws {@link SourceError}, and discards the body, for a file that is redirected to a web page elsewhere. */
-  checkFile({ requestedUrl, url, headers, body }: ArchiveResponse): void {
-    const isPage = /^text\/html/i.test(String(headers["content-type"]));
-    if (!isPage || this.#isInPlace(requestedUrl, url) || this.#isOnMirror(requestedUrl, url))
-      return;
-    body.on("error", () => undefined).destroy();
-    throw otherPage(requestedUrl, url);
+  /**
+   * Throws {@link OtherPageError} for a file that is redirected to a text elsewhere, unless that may be the file and the
+   * server has no such text for every path. `typeAt` requests a URL, and returns the media type of a success.
+   */
+  async checkFile(
+    { requestedUrl, url, headers }: ArchiveResponse,
+    typeAt: (url: string) => Promise<string | undefined>,
+  ): Promise<void> {
+    const type = mediaTypeOf({ headers });
+    if (!type.startsWith("text/") || this.#isInPlace(requestedUrl, url)) return;
+    const mayBeFile = type !== "text/html" || /\.html?$/i.test(requestedUrl);
+    const absent = new URL(`smalti-absent-${randomUUID()}`, requestedUrl).href;
+    if (!mayBeFile || (await typeAt(absent)) === type) throw otherPage(requestedUrl, url);
   }
 }
+
+/** Returns the media type of a response, without parameters. */
+export const mediaTypeOf = ({ headers }: Pick<ArchiveResponse, "headers">): string =>
+  String(headers["content-type"] ?? "")
+    .replace(/;.*/, "")
+    .trim()
+    .toLowerCase();

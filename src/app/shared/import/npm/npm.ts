@@ -31,6 +31,7 @@ import {
   tarballName,
   tarballUrl,
 } from "./npm-packument.ts";
+import { OtherOrigins } from "./other-origins.ts";
 import type { PackageRequest } from "./package-request.ts";
 
 export { readLock } from "./npm-lock.ts";
@@ -93,28 +94,28 @@ export class NpmSource implements Source {
     const web = new ArchiveClient(this.#guard, progress);
     try {
       const [staging, needed] = [await Staging.open(work, published), new Set<string>()];
-      let leftOut = 0;
-      await web.forEach(selection, async ([name, versions]) => {
+      const origins = new OtherOrigins(this.#url, progress);
+      await web.forEach(selection, async ([name, requests]) => {
         const upstream = await this.#fetchPackument(web, name);
-        // The lock file may know this registry under another name.
-        const isOurs =
-          !isFromOtherRegistry(versions, this.#url) || staging.had(`${name}/index.json`);
-        if (upstream === undefined && !isOurs && ++leftOut < selection.size)
-          return progress.onNote?.(
-            `left out, since the lock file has it from ${versions[0]?.host}: ${name}`,
-          );
+        if (origins.leavesOut(name, requests, { isServed: upstream !== undefined })) return;
+        const error = new SourceError(`${this.#url} has no package ${name}`);
         const fetched =
           upstream === undefined
             ? {
                 files: [],
-                absences: [{ error: new SourceError(`${this.#url} has no package ${name}`) }],
+                absences: [
+                  { error },
+                  ...requests.flatMap((one) =>
+                    /^\d+\.\d+\.\d/.test(one.version)
+                      ? absenceOf(one, new SourceError(`${error.message}@${one.version}`))
+                      : [],
+                  ),
+                ],
               }
-            : await fetchPackage(
-                { web, staging, progress, needed },
-                { name, upstream, requests: versions },
-              );
+            : await fetchPackage({ web, staging, progress, needed }, { name, upstream, requests });
         reportPackage({ kind: "npm", name, packument: upstream, ...fetched }, progress);
       });
+      origins.refuseOutage(selection.size);
       noteOmittedDependencies(needed, selection, progress.onNote);
       return await staging.finish();
     } finally {
@@ -181,12 +182,6 @@ export class NpmSource implements Source {
       await web.close();
     }
   }
-}
-
-/** Whether a lock file names another registry for a package. npm writes its default registry to mean any registry. */
-function isFromOtherRegistry(versions: readonly Version[], url: string): boolean {
-  const sameRegistry = ["registry.npmjs.org", new URL(url).host, undefined];
-  return versions.every(({ host }) => !sameRegistry.includes(host));
 }
 
 /** Length of the longest packument that an importer may publish. */
@@ -266,6 +261,15 @@ async function fetchPackage(
   return { files: [...fetched.values()], absences };
 }
 
+function absenceOf({ version, integrity }: Version, error: SourceError): Absence {
+  if (integrity === undefined) return { version, error };
+  return {
+    version,
+    error,
+    matches: async (_, read) => Boolean(ssri.checkData((await read()) ?? "", integrity)),
+  };
+}
+
 function dependenciesOf({ versions }: Packument, version: string): readonly string[] {
   return Object.entries(Object(versions[version]?.["dependencies"])).map(
     ([name, range]) => /^npm:(@?[^@]+)/.exec(String(range))?.[1] ?? name,
@@ -295,7 +299,7 @@ function resolveVersions(
       const error = new SourceError(
         `there is no ${name}@${requested}; the registry has, for example, ${last}`,
       );
-      absences.push({ version, error });
+      absences.push(absenceOf({ version, integrity }, error));
       continue;
     }
     const locked = integrity === undefined ? [] : [integrity];

@@ -7,6 +7,7 @@ import { parse } from "smol-toml";
 import * as v from "valibot";
 import { messageOf } from "../../../../core/base/index.ts";
 import { readUserText } from "../../../../io/files/index.ts";
+import type { Absence } from "../source.ts";
 import { OtherBytesError, SourceError } from "../source-error.ts";
 import type { Project, ProjectFile } from "./pypi-page.ts";
 import { matches, normaliseName, versionOf } from "./pypi-version.ts";
@@ -196,4 +197,18 @@ export function withLockedFiles(
   throw new OtherBytesError(
     `the index lists no file of ${name}==${emptied.version} with a hash from the lock file`,
   );
+}
+
+/** Adds to the absence of a version what a file must be like to stand in for it. */
+export function withLockedHashes(
+  name: string,
+  absence: Absence,
+  locked: readonly LockedProject[],
+): Absence {
+  const hashes = locked.flatMap((one) =>
+    one.name === name && one.version === absence.version ? one.hashes : [],
+  );
+  return hashes.length === 0
+    ? absence
+    : { ...absence, matches: async (sha256) => hashes.includes(sha256) };
 }

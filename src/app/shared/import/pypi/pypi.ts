@@ -21,7 +21,7 @@ import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import { requiredProjects } from "./pypi-dependencies.ts";
 import type { LockedProject } from "./pypi-lock.ts";
-import { withLockedFiles } from "./pypi-lock.ts";
+import { withLockedFiles, withLockedHashes } from "./pypi-lock.ts";
 import { type Project, type ProjectFile, pageKinds, readPage, writePage } from "./pypi-page.ts";
 import { isRelease, matches, normaliseName, versionOf } from "./pypi-version.ts";
 import { matchesUpstream, type UpstreamPage } from "./pypi-witness.ts";
@@ -95,9 +95,9 @@ export class PypiSource implements Source {
       const needsSha256 = progress.isAdding === true || this.#locked.length > 0;
       await web.forEach(this.#projects, async ([name, versions]) => {
         const upstream = await this.#fetchProjectPage(web, name);
-        const absences: Absence[] = upstream
+        const absences = upstream
           ? []
-          : [{ error: new SourceError(`${this.#url} has no project ${name}`) }];
+          : projectAbsences(`${this.#url} has no project ${name}`, versions);
         const selected =
           upstream && selectVersions(upstream, { name, versions, index: this.#url }, absences);
         const isGone =
@@ -113,7 +113,16 @@ export class PypiSource implements Source {
           : ((await fetchLocked(selected).catch(recordingFault(absences, progress))) ?? []);
         if (this.#locked.length === 0 && files.length > 0)
           required.set(name, await requiredProjects(staging, files));
-        reportPackage({ kind: "pypi", name, page: upstream, files, absences }, progress);
+        reportPackage(
+          {
+            kind: "pypi",
+            name,
+            page: upstream,
+            files,
+            absences: absences.map((one) => withLockedHashes(name, one, this.#locked)),
+          },
+          progress,
+        );
       });
       noteDependencies(required, this.#projects, progress);
       return await staging.finish();
@@ -197,6 +206,15 @@ function noteDependencies(
     );
   else noteOmittedDependencies(new Set(lists.flatMap((names) => names ?? [])), projects, onNote);
 }
+
+/** Each requested version is absent too, although a repository may have kept others. */
+const projectAbsences = (text: string, versions: ReadonlySet<string>): Absence[] => [
+  { error: new SourceError(text) },
+  ...Array.from(versions, (version) => ({
+    version,
+    error: new SourceError(`${text}==${version}`),
+  })),
+];
 
 /** Bytes by which a page may exceed an HTML index: size, upload time and provenance of each file. */
 function extraBytesMax({ kind, files }: UpstreamPage): number {

@@ -1,0 +1,90 @@
+// The cache of an import can be new, stale or damaged. So these checks look at the update, as it differs from the tree.
+
+import { join } from "node:path";
+import { CodedError } from "../../../core/base/index.ts";
+import {
+  type ImportProgress,
+  type PublishedFiles,
+  type Source,
+  SourceError,
+} from "../../shared/import/index.ts";
+import type { Comparison, ImportHooks, Warn } from "../changes/index.ts";
+import { lstatIfPresent } from "../directory/index.ts";
+import type { PathTest } from "../local/index.ts";
+
+/** The two steps of an import, and how it publishes. */
+export interface ImportRun {
+  readonly source: Source;
+  readonly staging: string;
+  readonly isDryRun: boolean;
+  readonly isKeeping: boolean;
+  readonly isStrict: boolean;
+  /** Whether the source promises that the files of a version never change. */
+  readonly isRegistry?: boolean;
+  /** Identifies the filter rules, if there are any. */
+  readonly filter?: string;
+  readonly warn?: Warn;
+  readonly excludes?: PathTest;
+  /** Calls `source.fetch`, and reports its progress. */
+  readonly fetch: (
+    progress: Pick<ImportProgress, "onChanged" | "onMissing">,
+    published?: PublishedFiles,
+  ) => Promise<string>;
+  readonly publish: (directory: string, hooks: ImportHooks) => Promise<void>;
+}
+
+/** The update needs files whose content the staging directory no longer has, or may not have. */
+export class ContentGoneError extends CodedError {}
+
+/** The time of a file may lag the clock by this much, milliseconds. */
+const fileTimeErrorMs = 50;
+
+function withCheck(
+  run: ImportRun,
+  check: (comparison: Comparison, directory: string) => Promise<void>,
+): ImportRun {
+  const publish: ImportRun["publish"] = (directory, hooks) =>
+    run.publish(directory, {
+      ...hooks,
+      onCompared: (comparison) =>
+        check(comparison, directory).then(() => hooks.onCompared(comparison)),
+    });
+  return { ...run, publish };
+}
+
+/** Returns a run that lets its source check the files that it would publish, but has not fetched itself. */
+export function recheckingCache(run: ImportRun): ImportRun {
+  const { source, staging, isDryRun } = run;
+  if (source.recheck === undefined || isDryRun) return run;
+  const startMs = Date.now() - fileTimeErrorMs;
+  return withCheck(run, async ({ differences }, directory) => {
+    const isOld = (path: string): boolean =>
+      (lstatIfPresent(join(directory, path))?.ctimeMs ?? startMs) < startMs;
+    const paths = (): IteratorObject<string> =>
+      Iterator.from(differences)
+        .filter(({ path, after }) => after?.kind === "file" && isOld(path))
+        .map(({ path }) => path);
+    if (paths().some(Boolean) && (await source.recheck?.(staging, paths())))
+      throw new ContentGoneError("CONFLICT", "the cache may be damaged; run the command again");
+  });
+}
+
+/** Returns a run that throws SOURCE, or warns unless it is strict, if the tree has a path that the source reports as missing. */
+export function guardingLosses(run: ImportRun): ImportRun {
+  /** Path → why it is missing. Bound: the indices of an archive, or the packages of a lock file. */
+  const missing = new Map<string, string>();
+  const onMissing = (path: string, why: string): void => void missing.set(path, why);
+  const fetch: ImportRun["fetch"] = (progress, published) =>
+    run.fetch({ ...progress, onMissing }, published);
+  return withCheck({ ...run, fetch }, async ({ differences }) => {
+    for (const { path, after } of missing.size > 0 ? differences : []) {
+      if (after !== undefined || !missing.has(path)) continue;
+      const text = `the source has lost ${JSON.stringify(path)}: ${missing.get(path)}`;
+      if (run.isStrict)
+        throw new SourceError(
+          `${text}; try again later, or if that is intended, import once with --no-strict`,
+        );
+      run.warn?.(`warning: ${text}`);
+    }
+  });
+}
