@@ -279,15 +279,15 @@ describe("imports from npm registries", () => {
       serve(name, usual(name, "1.0.0"));
       return [
         `node_modules/${name}`,
-        { version: "1.0.0", resolved: `https://proxy.invalid/${name}.tgz` },
+        { version: "1.0.0", resolved: `https://${name}.invalid/${name}.tgz` },
       ];
     });
     const lock = join(work, "proxied-lock.json");
     await writeFile(lock, JSON.stringify({ packages: Object.fromEntries(entries) }));
     answers.delete("/p");
-    assert.match((await imported({ lock })).notes, /the lock file has it from proxy.invalid: p/);
+    assert.match((await imported({ lock })).notes, /the lock file has it from p.invalid: p/);
     answers.delete("/q");
-    await assert.rejects(imported({ lock }), /lacks 2 of the 2 packages/);
+    await assert.rejects(imported({ lock }), /has none of the packages/);
   });
 
   test("the SHA-1 in the URL of an old yarn.lock counts", async () => {

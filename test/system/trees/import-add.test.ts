@@ -83,7 +83,30 @@ describe("a witnessed import with --add", () => {
   });
 
   test("what a repository has kept stands in only for the same version and hash", async () => {
-    await failureOf(run("npm", "--add", "--keep", "--package", "a@9.0.0", "b"), 1, /a@9\.0\.0/);
+    await failureOf(
+      run("npm", "--add", "--keep", "--package", "a@9.0.0", "b"),
+      1,
+      /requested: 9\.0\.0/,
+    );
+    await offer("a", []);
+    await failureOf(
+      run("npm", "--add", "--keep", "--package", "a@9.0.0", "b"),
+      1,
+      /requested: 9\.0\.0/,
+    );
+    await rm(join(work, "npm/a"));
+    for (const [name, code] of [
+      ["never", 0],
+      ["a", 1],
+    ] as const) {
+      const other = { version: "9.0.0", resolved: "https://other.invalid/x.tgz" };
+      await put(
+        join(work, "other.json"),
+        JSON.stringify({ packages: { [`node_modules/${name}`]: other } }),
+      );
+      const flags = ["--add", "--keep", "--package", "b", "--lock", join(work, "other.json")];
+      assert.equal((await run("npm", ...flags)).code, code);
+    }
     const lock = join(work, "kept.json");
     for (const [main, code] of [
       [{}, 0],

@@ -92,7 +92,8 @@ export async function importOnce(
   const packages = new Map<string, FetchedPackage>();
   const outcomes = new Map<string, Pick<FetchedPackage, "files" | "absences">>();
   const onPackage = (fetched: FetchedPackage): void => {
-    outcomes.set(fetched.name, { files: fetched.files, absences: fetched.absences });
+    if (fetched.isLeftOut !== true)
+      outcomes.set(fetched.name, { files: fetched.files, absences: fetched.absences });
     if (isAdding) packages.set(fetched.name, fetched);
     else for (const one of fetched.absences) skipAbsent(one, options, warn);
   };

@@ -76,6 +76,7 @@ async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void
   const { edit, isKeeping, warn } = merge;
   const upstream = describeUpstream(fetched);
   const { index, format, offers } = upstream;
+  if (fetched.isLeftOut && (await edit.list(upstream.directory)).length === 0) return;
   if (await isAddedName(index, edit, offers))
     return warn(`note: left out, since that name was added to this repository: ${fetched.name}`);
   const listed = new Map(await format.read(index, edit));

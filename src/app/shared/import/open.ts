@@ -98,6 +98,8 @@ function createGuard({
 }: ConstructorParameters<typeof SourceSsrfGuard>[0]): SourceSsrfGuard {
   for (const address of [url, ...also])
     if (!/^https?:$/.test(URL.canParse(address) ? new URL(address).protocol : ""))
-      throw new SourceError(`${address} is not an HTTP address`);
+      throw new SourceError(
+        `${address.replace(/\/\/.*@/s, "//")} is not an HTTP address${address.includes("@") ? "; in a password, write / as %2F" : ""}`,
+      );
   return new SourceSsrfGuard({ url, login, also });
 }

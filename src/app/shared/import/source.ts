@@ -63,6 +63,8 @@ export interface Absence {
 export type FetchedPackage = RegistryPackage & {
   readonly files: readonly string[];
   readonly absences: readonly Absence[];
+  /** Whether it may be another registry's, so that its absence counts only if the repository has had it. */
+  readonly isLeftOut?: boolean;
 };
 
 /** Returns a handler that confines other bytes to their package, if the result is merged into a repository. */

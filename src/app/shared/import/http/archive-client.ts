@@ -213,7 +213,10 @@ export class ArchiveClient {
       staging.keep(path);
       return true;
     }
-    const partial = staging.partial(path, [url, ...checkedHashes(expected)]);
+    const partial = staging.partial(
+      path,
+      strongestHash(expected) ? checkedHashes(expected) : [url],
+    );
     const exists = await staging.writeFile(path, (temporary) =>
       this.#save(url, { partial, temporary }, expected),
     );

@@ -97,23 +97,16 @@ export class NpmSource implements Source {
       const origins = new OtherOrigins(this.#url, progress);
       await web.forEach(selection, async ([name, requests]) => {
         const upstream = await this.#fetchPackument(web, name);
-        if (origins.leavesOut(name, requests, { isServed: upstream !== undefined })) return;
-        const error = new SourceError(`${this.#url} has no package ${name}`);
+        const isLeftOut = origins.leavesOut(name, requests, { isServed: upstream !== undefined });
+        if (isLeftOut && progress.isAdding !== true) return;
         const fetched =
           upstream === undefined
             ? {
                 files: [],
-                absences: [
-                  { error },
-                  ...requests.flatMap((one) =>
-                    /^\d+\.\d+\.\d/.test(one.version)
-                      ? absenceOf(one, new SourceError(`${error.message}@${one.version}`))
-                      : [],
-                  ),
-                ],
+                absences: packageAbsences(`${this.#url} has no package ${name}`, requests),
               }
             : await fetchPackage({ web, staging, progress, needed }, { name, upstream, requests });
-        reportPackage({ kind: "npm", name, packument: upstream, ...fetched }, progress);
+        reportPackage({ kind: "npm", name, packument: upstream, isLeftOut, ...fetched }, progress);
       });
       origins.refuseOutage(selection.size);
       noteOmittedDependencies(needed, selection, progress.onNote);
@@ -270,6 +263,14 @@ function absenceOf({ version, integrity }: Version, error: SourceError): Absence
   };
 }
 
+/** Each requested version is absent too, although a repository may have kept others. A tag is no version. */
+const packageAbsences = (text: string, requests: readonly Version[]): Absence[] => [
+  { error: new SourceError(text) },
+  ...requests
+    .filter(({ version }) => /^\d+\.\d+\.\d/.test(version))
+    .map((one) => absenceOf(one, new SourceError(`${text} (requested: ${one.version})`))),
+];
+
 function dependenciesOf({ versions }: Packument, version: string): readonly string[] {
   return Object.entries(Object(versions[version]?.["dependencies"])).map(
     ([name, range]) => /^npm:(@?[^@]+)/.exec(String(range))?.[1] ?? name,
@@ -282,15 +283,13 @@ function resolveVersions(
   absences: Absence[],
 ): ReadonlyMap<string, readonly string[]> {
   const available = Object.keys(upstream.versions);
-  if (available.length === 0)
-    absences.push({
-      error: new SourceError(
-        `the registry has no version of ${name}; it may have been unpublished`,
-      ),
-    });
+  if (available.length === 0) {
+    const text = `the registry has no version of ${name}; it may have been unpublished`;
+    absences.push(...packageAbsences(text, requests));
+    return new Map();
+  }
   const chosen = requests.includes(allVersions) ? available : [];
   const versions = new Map<string, readonly string[]>(chosen.map((version) => [version, []]));
-  if (available.length === 0) return versions;
   for (const { version: requested, integrity } of requests.filter((one) => one !== allVersions)) {
     const tags = upstream["dist-tags"];
     const version = (Object.hasOwn(tags, requested) ? tags[requested] : undefined) ?? requested;

@@ -35,13 +35,14 @@ export class OtherOrigins {
   /** Throws {@link SourceError} if all of `total` packages are left out, or most of a host's although others are here. */
   refuseOutage(total: number): void {
     const { maxDelete = 1 } = this.#progress;
+    if (this.#counts.values().reduce((sum, { missing }) => sum + missing, 0) === total)
+      throw new SourceError(
+        `${this.#url} has none of the packages of the lock file; check that URL`,
+      );
     for (const [host, { served, missing }] of this.#counts)
-      if (
-        missing === total ||
-        (served > 0 && missing > Math.max(1, maxDelete * (served + missing)))
-      )
+      if (served > 0 && missing > Math.max(1, maxDelete * (served + missing)))
         throw new SourceError(
-          `${this.#url} lacks ${missing} of the ${served + missing} packages that the lock file has from ${host}, and may be failing${served > 0 ? "; if that is no outage, add --max-delete 100%" : ""}`,
+          `${this.#url} lacks ${missing} of the ${served + missing} packages that the lock file has from ${host}, and may be failing; if that is no outage, add --max-delete 100%`,
         );
   }
 }

@@ -212,7 +212,7 @@ const projectAbsences = (text: string, versions: ReadonlySet<string>): Absence[]
   { error: new SourceError(text) },
   ...Array.from(versions, (version) => ({
     version,
-    error: new SourceError(`${text}==${version}`),
+    error: new SourceError(`${text} (requested: ${version})`),
   })),
 ];
 
