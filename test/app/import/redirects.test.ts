@@ -21,6 +21,7 @@ const cases = [
   ["a.iso", "a.iso?login=1", false, false],
   ["a.iso", "http://status.example/pub/a.iso", false, false],
   ["a.iso", "/down.txt", true, false],
+  ["a.iso", "/down.json", true, false],
   ["a.html", "/down/a.html", true, false],
 ] as const;
 
@@ -28,7 +29,9 @@ for (const [path, target, hasEveryPath, isFile] of cases)
   test(`an import ${isFile ? "accepts" : "refuses"} the text ${target} for ${path}`, async () => {
     const redirects = new Redirects();
     redirects.checkListing(`${root}latest/`, `${root}v2/`, { isRoot: false, isEmpty: false });
-    const type = target.endsWith(".txt") ? "text/plain" : "text/html";
+    const type =
+      { txt: "text/plain", json: "application/json" }[target.split(".").at(-1) ?? ""] ??
+      "text/html";
     const response = {
       requestedUrl: root + path,
       url: new URL(target, root).href,

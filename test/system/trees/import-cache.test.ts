@@ -111,6 +111,11 @@ describe("an import whose local files are damaged", () => {
       assert.match((await run()).stderr, /the source has lost .* --no-strict/);
     assert.equal((await run("--no-strict")).code, 0);
     assert.equal((await run()).code, 0);
+    files.set("/dists/s/InRelease", files.get("/dists/s/Release") ?? "");
+    assert.equal((await run()).code, 0);
+    files.delete("/dists/s/InRelease");
+    assert.match((await run("--keep")).stderr, /InRelease.*would sign an earlier Release/);
+    assert.equal((await run()).code, 0);
   });
 
   test("publishes no damaged file of rsync, after a failed run", async (t) => {
@@ -133,6 +138,12 @@ describe("an import whose local files are damaged", () => {
     renameSync(at("module/away"), at("module/d"));
     assert.equal(await imports(), true);
     assert.equal(await net().must("cat", "synced/file"), text);
+    await damage("rsync-cache/*/file");
+    chmodSync(at("module/d/file"), 0o755);
+    await put(at("module/d/.config.backup/kept"), "it is named like a temporary file");
+    assert.equal(await imports(), true);
+    assert.equal(await net().must("cat", "synced/file"), text);
+    assert.match(await net().must("cat", "synced/.config.backup/kept"), /named like/);
   });
 
   test("counts a lost file of --exclude-from as a failure", async () => {

@@ -58,8 +58,11 @@ export function recheckingCache(run: ImportRun): ImportRun {
   if (source.recheck === undefined || isDryRun) return run;
   const startMs = Date.now() - fileTimeErrorMs;
   return withCheck(run, async ({ differences }, directory) => {
-    const isOld = (path: string): boolean =>
-      (lstatIfPresent(join(directory, path))?.ctimeMs ?? startMs) < startMs;
+    const isOld = (path: string): boolean => {
+      const stats = lstatIfPresent(join(directory, path));
+      // A change of the mode renews the ctime too, but not every file system has the other time.
+      return stats !== undefined && (stats.birthtimeMs || stats.ctimeMs) < startMs;
+    };
     const paths = (): IteratorObject<string> =>
       Iterator.from(differences)
         .filter(({ path, after }) => after?.kind === "file" && isOld(path))
@@ -71,19 +74,19 @@ export function recheckingCache(run: ImportRun): ImportRun {
 
 /** Returns a run that throws SOURCE, or warns unless it is strict, if the tree has a path that the source reports as missing. */
 export function guardingLosses(run: ImportRun): ImportRun {
-  /** Path → why it is missing. Bound: the indices of an archive, or the packages of a lock file. */
+  /** Path → why it is missing, and what to do. Bound: the indices of an archive, or the packages of a lock file. */
   const missing = new Map<string, string>();
-  const onMissing = (path: string, why: string): void => void missing.set(path, why);
+  const onMissing: ImportProgress["onMissing"] = (path, why, { isObsolete = false } = {}) => {
+    const advice = `try again later, or if that is intended, ${isObsolete ? "remove it with smalti rm" : "import once with --no-strict"}`;
+    if (!isObsolete || run.isKeeping) missing.set(path, `${why}; ${advice}`);
+  };
   const fetch: ImportRun["fetch"] = (progress, published) =>
     run.fetch({ ...progress, onMissing }, published);
   return withCheck({ ...run, fetch }, async ({ differences }) => {
     for (const { path, after } of missing.size > 0 ? differences : []) {
       if (after !== undefined || !missing.has(path)) continue;
       const text = `the source has lost ${JSON.stringify(path)}: ${missing.get(path)}`;
-      if (run.isStrict)
-        throw new SourceError(
-          `${text}; try again later, or if that is intended, import once with --no-strict`,
-        );
+      if (run.isStrict) throw new SourceError(text);
       run.warn?.(`warning: ${text}`);
     }
   });

@@ -112,8 +112,15 @@ export interface ImportProgress {
   readonly onNote?: (text: string) => void;
   /** Reports a path of the source that is omitted. */
   readonly onOmitted?: (path: string, why: string) => void;
-  /** Reports a path that the source need not have, unless it had it before. Only the published tree can tell. */
-  readonly onMissing?: (path: string, why: string) => void;
+  /**
+   * Reports a path that the source need not have, unless it had it before. Only the published tree can tell. An obsolete
+   * one may leave the tree, but must not stay in it.
+   */
+  readonly onMissing?: (
+    path: string,
+    why: string,
+    options?: { readonly isObsolete?: boolean },
+  ) => void;
   /** Reports a path that may have been added, changed or removed; `undefined` if it has no valid name. */
   readonly onChanged?: (path: string | undefined) => void;
 }

@@ -2,6 +2,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
 import { replaceFile } from "../../../../io/files/index.ts";
+import { fileMatches } from "../download.ts";
 import type { Staging } from "../staging.ts";
 
 /**
@@ -47,7 +48,9 @@ export async function keepEarlierIndices(
   for (const path of earlier.flatMap(({ paths }) => paths)) {
     // The source may no longer have it.
     staging.pin(path);
-    staging.keep(path);
+    const [, field = "", hash] = /\/by-hash\/(\w+)\/(\w+)$/.exec(path) ?? [];
+    const algorithm = field.toLowerCase().replace("sum", "");
+    if (await fileMatches(staging.file(path), { [algorithm]: hash })) staging.keep(path);
   }
   await write(work, { current: [...current], earlier, before: last });
 }

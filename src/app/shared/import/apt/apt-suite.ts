@@ -70,8 +70,10 @@ export class Suite {
     for (const name of releaseNames)
       await this.#fetchIndex(this.#dist + name, { max: releaseBytesMax }).catch(asAbsence);
     const signatures = ["InRelease", "Release.gpg"].map((name) => this.#dist + name);
-    for (const path of signatures.some((one) => staging.has(one)) ? [] : signatures)
-      progress.onMissing?.(path, "the suite has no other signature");
+    const isSigned = signatures.some((one) => staging.has(one));
+    const why = isSigned ? "it would sign an earlier Release" : "the suite has no other signature";
+    for (const path of signatures.filter((one) => !staging.has(one)))
+      progress.onMissing?.(path, why, { isObsolete: isSigned });
     const found = releaseNames.find((name) => staging.has(this.#dist + name));
     const hasRelease = found !== undefined && found !== "Release.gpg";
     if (!hasRelease && this.isFlat && keyring === undefined) return undefined;
@@ -109,7 +111,7 @@ export class Suite {
         group,
         release?.isByHash === true ? byHash : undefined,
       );
-      if (fetched.length === 0 && release !== undefined) this.#reportMissing(group, skipped);
+      if (fetched.length === 0) this.#reportMissing(group, release && skipped);
       if (await this.#collectPackages(fetched)) count++;
     }
     if (count === 0)
@@ -222,19 +224,20 @@ export class Suite {
     }
   }
 
-  /** Reports an index of which no variant exists. Archives need not store an empty one. */
-  #reportMissing(group: IndexVariants, skipped: SkippedIndices): void {
+  /** Reports an index of which no variant exists. Archives need not store an empty one. Only a Release file has `skipped`. */
+  #reportMissing(group: IndexVariants, skipped: SkippedIndices | undefined): void {
     const { components, architectures, progress } = this.#context;
     const [{ name }] = group;
     if (group.some((index) => index.expected.size === 0)) return;
-    const reason = "the Release file names it, but it does not exist";
-    const isOfPackages = packageIndexKind(name) !== undefined;
-    if (isOfPackages && components.length + architectures.length > 0)
-      return progress.onOmitted?.(this.#dist + name, reason);
+    const reason = skipped
+      ? "the Release file names it, but it does not exist"
+      : "it does not exist";
+    const isWanted =
+      packageIndexKind(name) !== undefined && components.length + architectures.length > 0;
+    if (skipped && isWanted) return progress.onOmitted?.(this.#dist + name, reason);
     // Release files also list indices that an archive never had, such as those of ports.
-    addSkipped(skipped, name, reason);
-    for (const index of isOfPackages ? group : [])
-      progress.onMissing?.(this.#dist + index.name, reason);
+    if (skipped) addSkipped(skipped, name, reason);
+    for (const index of group) progress.onMissing?.(this.#dist + index.name, reason);
   }
 }
 

@@ -159,9 +159,10 @@ export class ArchiveClient {
     const discard = ({ body }: ArchiveResponse): void =>
       void body.on("error", () => undefined).destroy();
     const typeAt = async (url: string): Promise<string | undefined> => {
-      const other = await this.#requests.request(url);
+      const other = await this.#requests.request(url).catch(() => undefined);
+      if (other === undefined) return undefined;
       discard(other);
-      return other.statusCode === 200 ? mediaTypeOf(other) : undefined;
+      return other.statusCode === 200 && other.url !== url ? mediaTypeOf(other) : undefined;
     };
     // The body is read later.
     response.body.on("error", () => undefined);

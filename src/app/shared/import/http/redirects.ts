@@ -11,6 +11,8 @@ function placeOf(url: string): string {
   return hostname + decodePercent(pathname).replace(/(\/index\.\w+|(?<=\/[^/.]+)\.html?|\/)$/i, "");
 }
 
+const nameOf = (url: string): string | undefined => placeOf(url).split("/").at(-1);
+
 const isBelow = (place: string, directory: string): boolean => place.startsWith(`${directory}/`);
 
 /** A request has ended at a page that is not what it asked for. */
@@ -48,16 +50,18 @@ export class Redirects {
   }
 
   /**
-   * Throws {@link OtherPageError} for a file that is redirected to a text elsewhere, unless that may be the file and the
-   * server has no such text for every path. `typeAt` requests a URL, and returns the media type of a success.
+   * Throws {@link OtherPageError} for a file that is redirected elsewhere, unless that may be the file and the server
+   * has no such response for every path. `typeAt` requests a URL, and returns the media type if it is redirected to a success.
    */
   async checkFile(
     { requestedUrl, url, headers }: ArchiveResponse,
     typeAt: (url: string) => Promise<string | undefined>,
   ): Promise<void> {
     const type = mediaTypeOf({ headers });
-    if (!type.startsWith("text/") || this.#isInPlace(requestedUrl, url)) return;
-    const mayBeFile = type !== "text/html" || /\.html?$/i.test(requestedUrl);
+    const isDownload =
+      /^application\/(?!.*(xml|json))/.test(type) && nameOf(requestedUrl) === nameOf(url);
+    if (isDownload || this.#isInPlace(requestedUrl, url)) return;
+    const mayBeFile = !type.includes("html") || /\.x?html?$/i.test(requestedUrl);
     const absent = new URL(`smalti-absent-${randomUUID()}`, requestedUrl).href;
     if (!mayBeFile || (await typeAt(absent)) === type) throw otherPage(requestedUrl, url);
   }

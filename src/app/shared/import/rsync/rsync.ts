@@ -104,9 +104,10 @@ const transferFlags = [
   "--from0",
   "--include-from=-",
   // Hidden from the transfer only, so that such files in the target are deleted.
-  ...[temporaryPattern, ...temporaryDirectories.map((name) => `${name}/`)].map(
-    (pattern) => `--filter=hide ${pattern}`,
-  ),
+  ...temporaryDirectories.map((name) => `--filter=hide ${name}/`),
+  // No other directory is temporary, whatever its name.
+  `--filter=show ${temporaryPattern}/`,
+  `--filter=hide ${temporaryPattern}`,
   // What happened to a path (`recv` or `del.`), its length, what changed, and the path. Without `%i`, rsync would not
   // report a change of permissions.
   "--outbuf=L",
