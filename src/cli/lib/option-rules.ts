@@ -30,7 +30,15 @@ const filters = ["--exclude", "--include", "--exclude-from"];
 
 /** By command. `test/cli/every-option.test.ts` finds the options that lack a rule. */
 const rules: Readonly<Record<string, readonly Rule[]>> = {
-  import: [needs(["--observers"], "--timeout")],
+  import: [
+    needs(["--observers"], "--timeout"),
+    {
+      options: ["--component", "--arch"],
+      isIdle: (_, { suite }) =>
+        Array.isArray(suite) && suite.every((name) => String(name).endsWith("/")),
+      why: "has no effect on a flat archive; leave packages out with --exclude",
+    },
+  ],
   audit: [notWith("--full", "--sample")],
   simulate: [
     needs(["--timeline"], "--from", "--to"),

@@ -1,3 +1,4 @@
+import { statSync } from "node:fs";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import {
@@ -166,6 +167,12 @@ function checkFlags(spec: SourceSpec, flags: ImportFlags): void {
     );
   if (every < 1 || !Number.isFinite(every))
     throw new ConfigError("USAGE", "--every takes a duration of at least 1s");
+  for (const option of flags.every === undefined ? [] : (["lock", "keyring"] as const))
+    if (statSync(flags[option] ?? "", { throwIfNoEntry: false })?.isFile() === false)
+      throw new ConfigError(
+        "USAGE",
+        `--every reads --${option} for each import; name a file, not a pipe`,
+      );
 }
 
 function sessionOf(
@@ -199,6 +206,7 @@ function sessionOf(
 /** The options that only some kinds of sources have. */
 const kindsByOption: readonly (readonly [keyof ImportFlags, readonly SourceSpec["kind"][]])[] = [
   ["add", ["npm", "pypi"]],
+  ["cache", sourceKinds.filter((kind) => kind !== "dir")],
   ["suite", ["apt"]],
   ["component", ["apt"]],
   ["arch", ["apt"]],

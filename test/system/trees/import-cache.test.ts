@@ -146,6 +146,16 @@ describe("an import whose local files are damaged", () => {
     assert.match(await net().must("cat", "synced/.config.backup/kept"), /named like/);
   });
 
+  test("refuses options that could have no effect", async () => {
+    for (const [args, message] of [
+      ["dir . t --cache c", /--cache works with/],
+      ["apt http://127.0.0.1:1 t --suite ./ --arch amd64", /--arch has no effect on a flat/],
+      ["npm http://127.0.0.1:1 t --lock a --lock b", /It takes one file/],
+      ["npm http://127.0.0.1:1 t --lock /dev/null --every 1h", /name a file, not a pipe/],
+    ] as const)
+      assert.match((await net().run("import", ...args.split(" "))).stderr, message);
+  });
+
   test("counts a lost file of --exclude-from as a failure", async () => {
     await put(at("plain/file"), "x");
     await put(at("excluded"), "*.tmp\n");

@@ -81,8 +81,8 @@ interface DownloadOptions {
   readonly onBytes: (bytes: number) => void;
 }
 
-/** Bytes after which a download without a hash records how far it has come. */
-const recordedEveryBytes = 16 * 1024 * 1024;
+/** How often a download without a hash records how far it has come, milliseconds. */
+const recordedEveryMs = 3000;
 
 /** A download into a file. It continues what an interrupted run has left there. */
 export class Download implements Sink {
@@ -97,6 +97,7 @@ export class Download implements Sink {
   readonly #handle: FileHandle;
   #hash: Hash;
   #recordedLength = 0;
+  #recordedAtMs = performance.now();
 
   private constructor(file: string, handle: FileHandle, options: DownloadOptions) {
     this.#file = file;
@@ -171,7 +172,7 @@ export class Download implements Sink {
     this.#hash.update(piece);
     this.length += piece.length;
     this.#options.onBytes(piece.length);
-    if (this.length >= this.#recordedLength + recordedEveryBytes) await this.keep();
+    if (performance.now() >= this.#recordedAtMs + recordedEveryMs) await this.keep();
   }
 
   /** Gives the file its name. Throws {@link OtherBytesError} if its content is not as expected. */
@@ -194,6 +195,7 @@ export class Download implements Sink {
     if (this.isVerified || validator === undefined) return;
     await this.#handle.sync();
     this.#recordedLength = this.length;
+    this.#recordedAtMs = performance.now();
     await writeFile(this.#record, `${this.length} ${totalBytes} ${this.digest} ${validator}\n`);
   }
 

@@ -113,6 +113,7 @@ export async function gitWithRemote(
   args: readonly string[],
 ): Promise<string> {
   const env = {
+    ...authorityEnv(),
     ...(login === undefined ? {} : authorizationEnv(url, login)),
     // Traces the packets of the Git protocol. The dumb protocol has none.
     ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
@@ -124,6 +125,17 @@ export async function gitWithRemote(
     const [, hint] = advice.find(([pattern]) => pattern.test(message)) ?? [];
     throw hint === undefined ? error : new SourceError(`${message}\n${hint}`);
   }
+}
+
+/** Git has names of its own for the variables that choose the certificate authorities. */
+function authorityEnv(): Readonly<Record<string, string>> {
+  const {
+    SSL_CERT_FILE,
+    SSL_CERT_DIR,
+    GIT_SSL_CAINFO = SSL_CERT_FILE,
+    GIT_SSL_CAPATH = SSL_CERT_DIR,
+  } = process.env;
+  return { ...(GIT_SSL_CAINFO && { GIT_SSL_CAINFO }), ...(GIT_SSL_CAPATH && { GIT_SSL_CAPATH }) };
 }
 
 /** Passes the password in the environment, because other users of this machine could read arguments. */

@@ -51,7 +51,8 @@ export class Redirects {
 
   /**
    * Throws {@link OtherPageError} for a file that is redirected elsewhere, unless that may be the file and the server
-   * has no such response for every path. `typeAt` requests a URL, and returns the media type if it is redirected to a success.
+   * has no such response for every path. `typeAt` requests a URL, and returns the media type if it is redirected to a
+   * success.
    */
   async checkFile(
     { requestedUrl, url, headers }: ArchiveResponse,
