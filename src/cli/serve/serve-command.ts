@@ -129,9 +129,12 @@ async function serve(
   process.exit();
 }
 
-/** Returns a shell command that repeats this one from anywhere. */
+/** Returns a shell command that repeats this one from anywhere, or words for one that reads a pipe. */
 function ownCommand(home: string): string {
   const [, , ...args] = process.argv;
+  // Without its input, `--exclude-from -` would publish what it has left out.
+  if (args.some((word) => /(^|=)(-$|\/dev\/|\/proc\/)/.test(word)))
+    return "the same smalti serve command as before, with the same input";
   const hasHome = args.some((word) => /^--home(=|$)/.test(word));
   const words = hasHome ? args : args.toSpliced(args.indexOf("serve") + 1, 0, "--home", home);
   return `cd ${shellQuote(process.cwd())} && smalti ${words.map(shellQuote).join(" ")}`;

@@ -11,6 +11,8 @@ export function trustedAuthorities(): SecureContext {
   const { createSecureContext, getCACertificates } = process.getBuiltinModule("node:tls");
   context ??= createSecureContext({
     ca: [...new Set([...getCACertificates("default"), ...getCACertificates("system")])],
+    // As for curl, a listed certificate need not be a root.
+    allowPartialTrustChain: true,
   });
   return context;
 }

@@ -30,12 +30,20 @@ const maintenancePage =
 const files = ["/a", "/d/b", "/d/c"];
 
 const faultOf = fc.record({
-  status: fc.constantFrom(200, 200, 200, 200, 200, 503, 400, 302),
+  status: fc.constantFrom(200, 200, 200, 200, 200, 503, 400, 401, 302),
   framing: fc.constantFrom("length", "chunked", "none"),
   isCompressed: fc.constantFrom(false, false, true),
   /** The share of the body that is sent. */
   sent: fc.constantFrom(1, 0, 0.3, 0.5, 0.9),
-  ranges: fc.constantFrom("honoured", "ignored", "short", "shifted", "unconditional"),
+  ranges: fc.constantFrom(
+    "honoured",
+    "ignored",
+    "short",
+    "shifted",
+    "unconditional",
+    "as 200",
+    "overlong",
+  ),
   /** Whether the file changes before this response. */
   isChanged: fc.constantFrom(false, false, true),
 });
@@ -75,7 +83,7 @@ class FaultyArchive {
     await this.delays.get(path);
     if (method === "GET") this.requested.push(path);
     if (path.startsWith("/down")) return Buffer.from(maintenancePage);
-    const fault = (method === "GET" && this.#faults.get(path)?.shift()) || noFault;
+    let fault = (method === "GET" && this.#faults.get(path)?.shift()) || noFault;
     if (fault.status !== 200)
       return Buffer.from(
         `HTTP/1.1 ${fault.status} No\r\nRetry-After: 0\r\nLocation: ${fault.isChanged ? "/down.html" : `/down${path}`}\r\nConnection: close\r\n\r\n`,
@@ -84,6 +92,8 @@ class FaultyArchive {
     const version = (this.versions.get(path) ?? 0) + Number(isFile && fault.isChanged);
     if (isFile) this.versions.set(path, version);
     const whole = Buffer.from(listings[path] ?? contentOf(path, version));
+    // Nothing exposes wrong bytes in a range that is cut off before it is too long.
+    if (fault.ranges === "overlong" && request.includes("range:")) fault = { ...fault, sent: 1 };
     const { status, fields, part } = select(whole, `"${version}"`, request, fault);
     const body = fault.isCompressed ? gzipSync(part) : part;
     const head = [
@@ -131,7 +141,12 @@ function select(whole: Buffer, etag: string, request: string, { ranges }: Fault)
   const first = ranges === "shifted" ? asked - 1 : asked;
   const part = whole.subarray(first, ranges === "short" ? first + 7 : undefined);
   const range = `Content-Range: bytes ${first}-${first + part.length - 1}/${whole.length}`;
-  return { status: 206, fields: [`ETag: ${etag}`, range], part };
+  const fields = [`ETag: ${etag}`, range];
+  return {
+    status: ranges === "as 200" ? 200 : 206,
+    fields,
+    part: ranges === "overlong" ? whole : part,
+  };
 }
 
 /** Runs `work` with a function that imports the archive. That returns the files, or `undefined` if the import fails. */
@@ -200,6 +215,20 @@ test("an import from a faulty server has whole files, or fails", async () => {
   };
   await Promise.all(scripts.map(tryScript));
   assert.ok(Math.min(outcomes.failed, outcomes.succeeded) > scripts.length / 4);
+});
+
+test("progress counts anew if the file has changed since the last run", async () => {
+  const cut = (sent: Fault["sent"]): Fault => ({ ...noFault, sent });
+  const [refused, short] = [
+    { ...noFault, status: 401 },
+    { ...noFault, ranges: "short" },
+  ] as const;
+  const later = [{ ...cut(0.3), isChanged: true }, short, short, short, short];
+  const archive = new FaultyArchive([[], [], [cut(0.9), refused, ...later]]);
+  await withImports(archive, async (run) => {
+    assert.equal(await run(), undefined);
+    assert.deepEqual(versionsIn((await run()) ?? {}), [1, 0, 0]);
+  });
 });
 
 test("an import does not download again what a failed one has finished", async () => {

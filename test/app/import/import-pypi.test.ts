@@ -343,7 +343,7 @@ describe("imports from Python package indices", () => {
       lock,
       `demo==1.0 --hash=sha256:${sha256(sdist)} --hash=sha256:${sha256("old")}`,
     );
-    assert.match((await importedWith({ lock })).omitted.join(), /lists no file with the hash/);
+    await assert.rejects(importedWith({ lock }), /lists no file of demo==1.0 with the hash/);
     await writeFile(
       lock,
       `version = 1\n[[package]]\nname = "demo"\nversion = "1.0"\nsource = { registry = "x" }\nsdist = { hash = "sha512:00" }`,

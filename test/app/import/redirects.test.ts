@@ -17,6 +17,7 @@ const cases = [
   ["latest/d/a.html", "v2/d/a.html", true, true],
   ["index.html", "http://mirror.example/project/index.html", false, true],
   ["latest.txt", "v2.txt", false, true],
+  ["a.html", "/login", false, false],
   ["a.iso", "a.iso.html", false, false],
   ["a.iso", "a.iso?login=1", false, false],
   ["a.iso", "http://status.example/pub/a.iso", false, false],
@@ -27,8 +28,6 @@ const cases = [
 
 for (const [path, target, hasEveryPath, isFile] of cases)
   test(`an import ${isFile ? "accepts" : "refuses"} the text ${target} for ${path}`, async () => {
-    const redirects = new Redirects();
-    redirects.checkListing(`${root}latest/`, `${root}v2/`, { isRoot: false, isEmpty: false });
     const type =
       { txt: "text/plain", json: "application/json" }[target.split(".").at(-1) ?? ""] ??
       "text/html";
@@ -37,8 +36,21 @@ for (const [path, target, hasEveryPath, isFile] of cases)
       url: new URL(target, root).href,
       headers: { "content-type": `${type}; charset=utf-8` },
     } as unknown as ArchiveResponse;
-    const checked = redirects.checkFile(response, async () => (hasEveryPath ? type : undefined));
+    const redirects = new Redirects(async (url) =>
+      hasEveryPath && !url.includes("/latest/") ? type : undefined,
+    );
+    await redirects.checkListing(`${root}latest/`, `${root}v2/`, { isRoot: false, isEmpty: false });
+    const checked = redirects.checkFile(response);
     await (isFile
       ? assert.doesNotReject(checked)
       : assert.rejects(checked, /redirects to another page/));
   });
+
+test("an import refuses a listing with links if every path below it leads to such a page", async () => {
+  const redirects = new Redirects(async () => "text/html");
+  const checked = redirects.checkListing(`${root}d/`, "http://a.example/down/", {
+    isRoot: false,
+    isEmpty: false,
+  });
+  await assert.rejects(checked, /redirects to another page/);
+});

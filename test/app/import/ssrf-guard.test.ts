@@ -43,7 +43,9 @@ describe("which addresses an import may reach", () => {
       if (place === undefined) return void response.writeHead(404).end();
       if (request.url === `/${top}/`)
         return void response.setHeader("content-type", "text/html").end('<a href="file">file</a>');
-      response.writeHead(302, { location: `${place}/metrics` }).end();
+      response
+        .writeHead(request.url?.endsWith("/file") ? 302 : 404, { location: `${place}/metrics` })
+        .end();
     });
   });
   after(async () => {

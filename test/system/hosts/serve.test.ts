@@ -194,6 +194,12 @@ describe("smalti serve", () => {
     assert.equal(await isReported(), false);
   });
 
+  test("check prints no command that would publish more without its input", async () => {
+    await start("--watch", "--exclude-from", "/dev/null");
+    await serving.stop();
+    assert.match((await run("check")).stdout, /run: the same smalti serve command as before/);
+  });
+
   test("a new address is saved, and announced to the network", async () => {
     await serving.stop();
     const config = join(home, "config/config.toml");

@@ -76,9 +76,10 @@ export function recheckingCache(run: ImportRun): ImportRun {
 export function guardingLosses(run: ImportRun): ImportRun {
   /** Path → why it is missing, and what to do. Bound: the indices of an archive, or the packages of a lock file. */
   const missing = new Map<string, string>();
-  const onMissing: ImportProgress["onMissing"] = (path, why, { isObsolete = false } = {}) => {
-    const advice = `try again later, or if that is intended, ${isObsolete ? "remove it with smalti rm" : "import once with --no-strict"}`;
-    if (!isObsolete || run.isKeeping) missing.set(path, `${why}; ${advice}`);
+  const cure = run.isKeeping ? "remove it with smalti rm" : "import once with --no-strict";
+  const onMissing: ImportProgress["onMissing"] = (path, why, harmful) => {
+    if (harmful.includes(run.isKeeping ? "kept" : "deleted"))
+      missing.set(path, `${why}; try again later, or if that is intended, ${cure}`);
   };
   const fetch: ImportRun["fetch"] = (progress, published) =>
     run.fetch({ ...progress, onMissing }, published);

@@ -104,7 +104,10 @@ export class RsyncSource implements Source {
 
   /** With another time, rsync compares a file with the source's, and transfers only the differences. */
   async recheck(staging: string, paths: Iterable<string>): Promise<boolean> {
-    for (const path of paths) await lutimes(join(staging, path), 1, 1);
+    for (const path of paths) {
+      const { mtimeMs } = await lstat(join(staging, path));
+      await lutimes(join(staging, path), new Date(), new Date(mtimeMs + 10_000));
+    }
     return true;
   }
 

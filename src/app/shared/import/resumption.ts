@@ -9,6 +9,9 @@ import {
 /** Age in milliseconds from which a file's date distinguishes it from later versions. */
 const settledMs = 2000;
 
+/** The changes of a resource after which its progress counts anew. */
+const versionsMax = 3;
+
 /** The end of a body that is examined, bytes. */
 const tailBytes = 32;
 
@@ -38,10 +41,13 @@ export class Resumption {
   readonly #sink: Sink;
   readonly #now = transferClock();
   readonly #startedMs = this.#now();
-  readonly #firstLength: number;
+  #firstLength: number;
   #bestLength: number;
   #version: Version;
   #mayResume = true;
+  #hasWrongRanges = false;
+  /** How often the resource has changed. */
+  #versions = 0;
   /** The length of the last body that nothing but the end of its connection delimited. */
   #unframedLength: number | undefined;
 
@@ -77,33 +83,54 @@ export class Resumption {
 
   /** Passes the body of a response on. Throws {@link TransientError} if it is interrupted. */
   async receive(response: ArchiveResponse): Promise<void> {
-    const { statusCode, headers, body, url } = response;
+    const { statusCode, body, url } = response;
+    const isPart = statusCode === 206 || (rangeOf(response).first ?? 0) > 0;
     try {
-      if (statusCode !== 206) {
-        // The offsets of an encoded body are not those of the resource.
-        this.#mayResume = headers["content-encoding"] === undefined;
-        this.#version = this.#mayResume ? this.#versionOf(response) : {};
-        await this.#sink.restart(this.#version);
-      } else if (!this.#continues(response)) {
-        this.startOver();
-        throw new TransientError(`${url} returned a range other than the requested one`);
-      }
+      if (!isPart) await this.#begin(response);
+      else if (!this.#continues(response)) throw this.#wrongRange(url);
     } catch (error) {
       body.on("error", () => undefined).destroy();
       throw error;
     }
+    const { end = Infinity } = isPart ? rangeOf(response) : {};
     let tail = "";
     for await (const piece of readBody(response)) {
+      if (this.#sink.length + piece.length > end) {
+        await this.#sink.restart({});
+        throw this.#wrongRange(url);
+      }
       await this.#sink.append(piece);
       tail = (tail + piece.subarray(-tailBytes).toString("latin1")).slice(-tailBytes);
     }
     // A range may be shorter than the rest, and a body without a length ends with its connection.
-    const { totalBytes } = statusCode === 206 ? rangeOf(response) : this.#version;
+    const { totalBytes } = isPart ? rangeOf(response) : this.#version;
     if (totalBytes === undefined) return this.#confirmEnd(response, tail);
     if (this.#sink.length < totalBytes)
       throw new TransientError(
         `${url}: the response ends at byte ${this.#sink.length} of ${totalBytes}`,
       );
+  }
+
+  /** Discards the bytes so far for a response that has the whole resource. */
+  async #begin(response: ArchiveResponse): Promise<void> {
+    const isEncoded = response.headers["content-encoding"] !== undefined;
+    const [earlier, version] = [this.#version, this.#versionOf(response)];
+    const isSame = version.validator === earlier.validator;
+    const isShorter = (version.totalBytes ?? 0) < (earlier.totalBytes ?? 0);
+    // Some servers send a range as if it were the whole.
+    if (isSame && isShorter && !isEncoded && "range" in this.headers)
+      throw this.#wrongRange(response.url);
+    if (!isSame && this.#versions++ < versionsMax) [this.#firstLength, this.#bestLength] = [0, 0];
+    // The offsets of an encoded body are not those of the resource.
+    this.#mayResume = !isEncoded && !this.#hasWrongRanges;
+    this.#version = isEncoded ? {} : version;
+    await this.#sink.restart(this.#version);
+  }
+
+  #wrongRange(url: string): TransientError {
+    this.#hasWrongRanges = true;
+    this.startOver();
+    return new TransientError(`${url} returned a range other than the requested one`);
   }
 
   /** An earlier response may have stated the length of the same version. */
@@ -132,13 +159,16 @@ export class Resumption {
   }
 
   #continues(response: ArchiveResponse): boolean {
-    const [{ headers }, { first, totalBytes }] = [response, rangeOf(response)];
+    const [{ headers }, { first = 0, end = 0, totalBytes }] = [response, rangeOf(response)];
     const { validator = "", totalBytes: known = totalBytes } = this.#version;
     const isSameVersion =
       this.#sink.isVerified === true ||
       (totalBytes === known && [headers["etag"], headers["last-modified"]].includes(validator));
     const isRest = first === this.#sink.length && totalBytes !== undefined;
-    return isRest && isSameVersion && headers["content-encoding"] === undefined;
+    const isAsLong =
+      end <= (totalBytes ?? 0) &&
+      (lengthIn(headers["content-length"]) ?? end - first) === end - first;
+    return isRest && isAsLong && isSameVersion && headers["content-encoding"] === undefined;
   }
 }
 
@@ -147,9 +177,10 @@ const lengthIn = (text: unknown): number | undefined =>
 
 function rangeOf({
   headers,
-}: ArchiveResponse): Partial<Record<"first" | "totalBytes", number | undefined>> {
-  const [, first, total] = /^bytes (\d+)-\d+\/(\d+)$/.exec(String(headers["content-range"])) ?? [];
-  return { first: lengthIn(first), totalBytes: lengthIn(total) };
+}: ArchiveResponse): Partial<Record<"first" | "end" | "totalBytes", number | undefined>> {
+  const [, first, last, total] =
+    /^bytes (\d+)-(\d+)\/(\d+)$/.exec(String(headers["content-range"])) ?? [];
+  return { first: lengthIn(first), end: (lengthIn(last) ?? -1) + 1, totalBytes: lengthIn(total) };
 }
 
 /**

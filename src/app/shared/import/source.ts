@@ -113,13 +113,13 @@ export interface ImportProgress {
   /** Reports a path of the source that is omitted. */
   readonly onOmitted?: (path: string, why: string) => void;
   /**
-   * Reports a path that the source need not have, unless it had it before. Only the published tree can tell. An obsolete
-   * one may leave the tree, but must not stay in it.
+   * Reports a path that the source need not have, unless it had it before. Only the published tree can tell. `harmful`
+   * says which outcomes for the published file would break the tree.
    */
   readonly onMissing?: (
     path: string,
     why: string,
-    options?: { readonly isObsolete?: boolean },
+    harmful: readonly ("deleted" | "kept")[],
   ) => void;
   /** Reports a path that may have been added, changed or removed; `undefined` if it has no valid name. */
   readonly onChanged?: (path: string | undefined) => void;

@@ -73,7 +73,7 @@ export class Suite {
     const isSigned = signatures.some((one) => staging.has(one));
     const why = isSigned ? "it would sign an earlier Release" : "the suite has no other signature";
     for (const path of signatures.filter((one) => !staging.has(one)))
-      progress.onMissing?.(path, why, { isObsolete: isSigned });
+      progress.onMissing?.(path, why, isSigned ? ["kept"] : ["deleted", "kept"]);
     const found = releaseNames.find((name) => staging.has(this.#dist + name));
     const hasRelease = found !== undefined && found !== "Release.gpg";
     if (!hasRelease && this.isFlat && keyring === undefined) return undefined;
@@ -237,7 +237,8 @@ export class Suite {
     if (skipped && isWanted) return progress.onOmitted?.(this.#dist + name, reason);
     // Release files also list indices that an archive never had, such as those of ports.
     if (skipped) addSkipped(skipped, name, reason);
-    for (const index of group) progress.onMissing?.(this.#dist + index.name, reason);
+    for (const index of group)
+      progress.onMissing?.(this.#dist + index.name, reason, ["deleted", "kept"]);
   }
 }
 

@@ -113,7 +113,7 @@ export async function gitWithRemote(
   args: readonly string[],
 ): Promise<string> {
   const env = {
-    ...authorityEnv(),
+    ...(await authorityEnv(directory, url)),
     ...(login === undefined ? {} : authorizationEnv(url, login)),
     // Traces the packets of the Git protocol. The dumb protocol has none.
     ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
@@ -127,15 +127,21 @@ export async function gitWithRemote(
   }
 }
 
-/** Git has names of its own for the variables that choose the certificate authorities. */
-function authorityEnv(): Readonly<Record<string, string>> {
-  const {
-    SSL_CERT_FILE,
-    SSL_CERT_DIR,
-    GIT_SSL_CAINFO = SSL_CERT_FILE,
-    GIT_SSL_CAPATH = SSL_CERT_DIR,
-  } = process.env;
-  return { ...(GIT_SSL_CAINFO && { GIT_SSL_CAINFO }), ...(GIT_SSL_CAPATH && { GIT_SSL_CAPATH }) };
+/** Git does not read the usual variables for certificate authorities. Its own settings come first. */
+async function authorityEnv(directory: string, url: string): Promise<Record<string, string>> {
+  const env: Record<string, string> = {};
+  for (const [usual, own, setting] of [
+    ["SSL_CERT_FILE", "GIT_SSL_CAINFO", "http.sslCAInfo"],
+    ["SSL_CERT_DIR", "GIT_SSL_CAPATH", "http.sslCAPath"],
+  ] as const) {
+    const value = process.env[usual];
+    if (!value || process.env[own] || !url.startsWith("https:")) continue;
+    const set = await git(directory, ["config", "--get-urlmatch", setting, url], {
+      allowedExitCodes: [1],
+    });
+    if (set.length === 0) env[own] = value;
+  }
+  return env;
 }
 
 /** Passes the password in the environment, because other users of this machine could read arguments. */

@@ -57,7 +57,7 @@ export interface Document {
 
 /** Downloads from one archive over HTTP. Retries transient failures, and decodes unrequested content encodings. */
 export class ArchiveClient {
-  readonly redirects: Redirects = new Redirects();
+  readonly redirects: Redirects = new Redirects((url) => this.#typeAfterRedirect(url));
   readonly #requests: ArchiveTransport;
   readonly #progress: ImportProgress;
   readonly #waitMsMax: number;
@@ -139,8 +139,12 @@ export class ArchiveClient {
       const range = resumption.headers;
       const headers = { ...options.headers, ...range };
       const response = await this.#get(url, { ...options, headers }).catch((error: unknown) => {
-        // The range does not exist, or the server forbids ranges.
-        if (error instanceof StatusError && range["range"] && [403, 416].includes(error.status)) {
+        // The range does not exist, or the server refuses ranges.
+        if (
+          error instanceof StatusError &&
+          range["range"] &&
+          [403, 405, 416, 501].includes(error.status)
+        ) {
           resumption.startOver();
           throw new TransientError(error.message);
         }
@@ -156,20 +160,18 @@ export class ArchiveClient {
   }
 
   async #checkRedirect(response: ArchiveResponse): Promise<void> {
-    const discard = ({ body }: ArchiveResponse): void =>
-      void body.on("error", () => undefined).destroy();
-    const typeAt = async (url: string): Promise<string | undefined> => {
-      const other = await this.#requests.request(url).catch(() => undefined);
-      if (other === undefined) return undefined;
-      discard(other);
-      return other.statusCode === 200 && other.url !== url ? mediaTypeOf(other) : undefined;
-    };
     // The body is read later.
     response.body.on("error", () => undefined);
-    await this.redirects.checkFile(response, typeAt).catch((error: unknown) => {
-      discard(response);
+    await this.redirects.checkFile(response).catch((error: unknown) => {
+      response.body.destroy();
       throw error;
     });
+  }
+
+  async #typeAfterRedirect(url: string): Promise<string | undefined> {
+    const response = await this.#requests.request(url).catch(() => undefined);
+    response?.body.on("error", () => undefined).destroy();
+    return response?.statusCode === 200 && response.url !== url ? mediaTypeOf(response) : undefined;
   }
 
   /** Fetches a document of at most `max` bytes. */

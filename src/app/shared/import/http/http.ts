@@ -216,7 +216,7 @@ export class HttpSource implements Source {
     const { url } = document;
     const anchors = parseAnchors(document.bytes.toString(), url);
     const isEmpty = !anchors.some(({ href }) => childLink(url, href));
-    web.redirects.checkListing(page, url, { isRoot, isEmpty });
+    await web.redirects.checkListing(page, url, { isRoot, isEmpty });
     return { anchors, url };
   }
 

@@ -11,7 +11,8 @@ function placeOf(url: string): string {
   return hostname + decodePercent(pathname).replace(/(\/index\.\w+|(?<=\/[^/.]+)\.html?|\/)$/i, "");
 }
 
-const nameOf = (url: string): string | undefined => placeOf(url).split("/").at(-1);
+const nameOf = (url: string): string | undefined =>
+  decodePercent(new URL(url).pathname).split("/").at(-1);
 
 const isBelow = (place: string, directory: string): boolean => place.startsWith(`${directory}/`);
 
@@ -27,6 +28,17 @@ const otherPage = (url: string, page: string): SourceError =>
 export class Redirects {
   /** Directory → where its listing has been found. Bound: the listed directories. */
   readonly #moved = new Map<string, string>();
+  readonly #typeAt: (url: string) => Promise<string | undefined>;
+
+  /** `typeAt` requests a URL, and returns the media type if it is redirected to a success. */
+  constructor(typeAt: (url: string) => Promise<string | undefined>) {
+    this.#typeAt = typeAt;
+  }
+
+  /** Whether the server responds alike for a name beside `url` that cannot exist. */
+  async #hasEveryPath(url: string, type: string): Promise<boolean> {
+    return (await this.#typeAt(new URL(`smalti-absent-${randomUUID()}`, url).href)) === type;
+  }
 
   #isInPlace(url: string, final: string): boolean {
     const [asked, found] = [placeOf(url), placeOf(final)];
@@ -38,33 +50,29 @@ export class Redirects {
     return found === asked;
   }
 
-  /** Throws {@link SourceError} for a redirected listing that has no entries, or is that of a directory above. */
-  checkListing(
+  /** Throws {@link OtherPageError} for a redirected listing, unless it may be that of an alias. */
+  async checkListing(
     url: string,
     final: string,
     { isRoot, isEmpty }: Record<"isRoot" | "isEmpty", boolean>,
-  ): void {
+  ): Promise<void> {
     if (this.#isInPlace(url, final)) return;
-    if (isEmpty || (!isRoot && isBelow(placeOf(url), placeOf(final)))) throw otherPage(url, final);
+    const isOther =
+      !isRoot &&
+      (isBelow(placeOf(url), placeOf(final)) || (await this.#hasEveryPath(url, "text/html")));
+    if (isEmpty || isOther) throw otherPage(url, final);
     this.#moved.set(placeOf(url), placeOf(final));
   }
 
-  /**
-   * Throws {@link OtherPageError} for a file that is redirected elsewhere, unless that may be the file and the server
-   * has no such response for every path. `typeAt` requests a URL, and returns the media type if it is redirected to a
-   * success.
-   */
-  async checkFile(
-    { requestedUrl, url, headers }: ArchiveResponse,
-    typeAt: (url: string) => Promise<string | undefined>,
-  ): Promise<void> {
+  /** Throws {@link OtherPageError} for a file that is redirected elsewhere, unless that may be the same file. */
+  async checkFile({ requestedUrl, url, headers }: ArchiveResponse): Promise<void> {
     const type = mediaTypeOf({ headers });
-    const isDownload =
-      /^application\/(?!.*(xml|json))/.test(type) && nameOf(requestedUrl) === nameOf(url);
+    const hasSameName = nameOf(requestedUrl) === nameOf(url);
+    const isDownload = hasSameName && /^application\/(?!.*(xml|json))/.test(type);
     if (isDownload || this.#isInPlace(requestedUrl, url)) return;
-    const mayBeFile = !type.includes("html") || /\.x?html?$/i.test(requestedUrl);
-    const absent = new URL(`smalti-absent-${randomUUID()}`, requestedUrl).href;
-    if (!mayBeFile || (await typeAt(absent)) === type) throw otherPage(requestedUrl, url);
+    const mayBeFile = !type.includes("html") || (/\.x?html?$/i.test(requestedUrl) && hasSameName);
+    if (!mayBeFile || (await this.#hasEveryPath(requestedUrl, type)))
+      throw otherPage(requestedUrl, url);
   }
 }
 

@@ -28,7 +28,9 @@ export class OtherOrigins {
     this.#counts.getOrInsert(host, { served: 0, missing: 0 })[isServed ? "served" : "missing"]++;
     if (isServed) return false;
     this.#progress.onNote?.(`left out, since the lock file has it from ${host}: ${name}`);
-    this.#progress.onMissing?.(`${name}/index.json`, `${this.#url} has no package ${name}`);
+    this.#progress.onMissing?.(`${name}/index.json`, `${this.#url} has no package ${name}`, [
+      "deleted",
+    ]);
     return true;
   }
 

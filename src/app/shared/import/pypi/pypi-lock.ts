@@ -162,13 +162,13 @@ export async function readPythonLock(
 }
 
 /**
- * Leaves out the files whose hashes a lock file does not allow. Its hashes that the index lacks become invalid entries.
+ * Leaves out the files whose hashes a lock file does not allow. Adds its hashes that the index lacks to `absences`.
  * Throws {@link SourceError} if a version keeps no file.
  */
 export function withLockedFiles(
   name: string,
   project: Project,
-  locked: readonly LockedProject[],
+  { locked, absences }: { readonly locked: readonly LockedProject[]; readonly absences: Absence[] },
 ): Project {
   const own = locked.filter((one) => one.name === name && one.hashes.length > 0);
   const isOf = ({ filename }: ProjectFile, { version }: LockedProject): boolean =>
@@ -182,18 +182,16 @@ export function withLockedFiles(
       project.files.some((file) => isOf(file, one)) && !files.some((file) => isOf(file, one)),
   );
   const listed = new Set(files.map((file) => file.hashes["sha256"]?.toLowerCase()));
-  const lacking = own
-    .filter((one) => files.some((file) => isOf(file, one)))
-    .flatMap(({ version, hashes }) =>
-      hashes
-        .filter((hash) => !listed.has(hash))
-        .map((hash) => ({
-          filename: `${name}-${version}`,
-          why: `the index lists no file with the hash ${JSON.stringify(hash)} from the lock file`,
-        })),
-    );
-  if (emptied === undefined)
-    return { ...project, files, invalid: [...project.invalid, ...lacking] };
+  for (const { version, hashes } of own.filter((one) => files.some((file) => isOf(file, one))))
+    for (const hash of hashes.filter((one) => !listed.has(one))) {
+      const text = `the index lists no file of ${name}==${version} with the hash ${JSON.stringify(hash)} from the lock file`;
+      absences.push({
+        version,
+        error: new SourceError(text),
+        matches: async (sha256) => sha256 === hash,
+      });
+    }
+  if (emptied === undefined) return { ...project, files };
   throw new OtherBytesError(
     `the index lists no file of ${name}==${emptied.version} with a hash from the lock file`,
   );
@@ -210,5 +208,5 @@ export function withLockedHashes(
   );
   return hashes.length === 0
     ? absence
-    : { ...absence, matches: async (sha256) => hashes.includes(sha256) };
+    : { matches: async (sha256) => hashes.includes(sha256), ...absence };
 }

@@ -106,7 +106,7 @@ export class PypiSource implements Source {
           fetchProject(
             { web, staging, progress, needsSha256 },
             name,
-            withLockedFiles(name, project, this.#locked),
+            withLockedFiles(name, project, { locked: this.#locked, absences }),
           );
         const files = isGone
           ? []

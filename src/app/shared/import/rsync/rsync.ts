@@ -46,13 +46,19 @@ export async function transfer(
   await mkdir(directory, { recursive: true });
   // With a relative path, the source could send a link of that name, and rsync would remove files wherever it leads.
   const partial = `${resolve(directory)}.partial`;
+  // Rules for the sender only, so that a newly excluded file leaves the directory.
+  const rules = (progress.filter?.rules ?? []).map(
+    ({ action, pattern }) => `--filter=${action === "include" ? "show" : "hide"} ${pattern}`,
+  );
+  // An inclusion must not show temporary files, so it and what follows it come after our own rules.
+  const firstShown = [...rules, "--filter=show"].findIndex((rule) =>
+    rule.startsWith("--filter=show"),
+  );
   const args = [
     ...connectionFlags(),
+    ...rules.slice(0, firstShown),
     ...transferFlags,
-    // Rules for the sender only, so that a newly excluded file leaves the directory.
-    ...(progress.filter?.rules ?? []).map(
-      ({ action, pattern }) => `--filter=${action === "include" ? "show" : "hide"} ${pattern}`,
-    ),
+    ...rules.slice(firstShown),
     `--partial-dir=${partial}`,
     "--",
     url,
