@@ -12,7 +12,7 @@ import {
 } from "../../app/host/inspection/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { hasCode, shellQuote } from "../../core/base/index.ts";
+import { hasCode } from "../../core/base/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { runHost } from "../hosts/run-host.ts";
 import type { CommonOptions } from "../lib/context.ts";
@@ -121,23 +121,9 @@ async function serve(
   });
   // An interrupted publication raises its signal again, which must not kill the host while it closes its files.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
-  await runHost(home, async (node) => {
-    await recordServe(home, options.watch && ownCommand(home));
-    await publishThrough(node, prepared, { directory, tree, options });
-  });
+  await runHost(home, (node) => publishThrough(node, prepared, { directory, tree, options }));
   // Ends the watch, and any publication in progress.
   process.exit();
-}
-
-/** Returns a shell command that repeats this one from anywhere, or words for one that reads a pipe. */
-function ownCommand(home: string): string {
-  const [, , ...args] = process.argv;
-  // Without its input, `--exclude-from -` would publish what it has left out.
-  if (args.some((word) => /(^|=)(-$|\/dev\/|\/proc\/)/.test(word)))
-    return "the same smalti serve command as before, with the same input";
-  const hasHome = args.some((word) => /^--home(=|$)/.test(word));
-  const words = hasHome ? args : args.toSpliced(args.indexOf("serve") + 1, 0, "--home", home);
-  return `cd ${shellQuote(process.cwd())} && smalti ${words.map(shellQuote).join(" ")}`;
 }
 
 function refuseHomeInside(root: string, home: string): void {
@@ -206,6 +192,7 @@ async function publishThrough(
       home: home.directory,
       mayFail: flags.watch === true && height > 0,
     });
+    await recordServe(home.directory, flags.watch && process.argv.slice(2));
     if (flags.packages) await repository.printUsage(publicUrl(addresses));
     printServing(tree, (await loadNewestTrust(local)).network, addresses);
     await watching?.follow(isPublished);

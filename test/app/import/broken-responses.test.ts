@@ -25,7 +25,7 @@ const servers: Record<string, readonly [(socket: Socket, n: number) => void, num
   ],
   "states the length only at first, and breaks off three times": [
     (socket, n) => send(socket, n === 1 ? "Content-Length: 2000\r\n" : "", n > 3 ? file : half),
-    4,
+    5,
   ],
   "omits the last chunk once": [
     (socket, n) =>
@@ -34,7 +34,7 @@ const servers: Record<string, readonly [(socket: Socket, n: number) => void, num
         "Transfer-Encoding: chunked\r\n",
         `7d0\r\n${file}\r\n${n > 1 ? "0\r\n\r\n" : ""}`,
       ),
-    2,
+    3,
   ],
   "compresses with Zstandard unasked": [
     (socket) => {

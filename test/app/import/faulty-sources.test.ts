@@ -42,6 +42,7 @@ const faultOf = fc.record({
     "shifted",
     "unconditional",
     "as 200",
+    "unlabelled",
     "overlong",
   ),
   /** Whether the file changes before this response. */
@@ -136,11 +137,19 @@ const chunked = (body: Buffer): Buffer =>
 function select(whole: Buffer, etag: string, request: string, { ranges }: Fault) {
   const asked = Number(/^range: bytes=(\d+)-/im.exec(request)?.[1] ?? whole.length);
   const isSame = request.includes(`if-range: ${etag}`) || ranges === "unconditional";
+  const half = whole.length >> 1;
+  if (asked === whole.length && ranges === "as 200")
+    return {
+      status: 200,
+      fields: [`ETag: ${etag}`, `Content-Range: bytes 0-${half - 1}/${whole.length}`],
+      part: whole.subarray(0, half),
+    };
   if (asked >= whole.length || ranges === "ignored" || !isSame)
     return { status: 200, fields: [`ETag: ${etag}`], part: whole };
   const first = ranges === "shifted" ? asked - 1 : asked;
   const part = whole.subarray(first, ranges === "short" ? first + 7 : undefined);
   const range = `Content-Range: bytes ${first}-${first + part.length - 1}/${whole.length}`;
+  if (ranges === "unlabelled") return { status: 200, fields: [`ETag: ${etag}`], part };
   const fields = [`ETag: ${etag}`, range];
   return {
     status: ranges === "as 200" ? 200 : 206,
@@ -223,7 +232,7 @@ test("progress counts anew if the file has changed since the last run", async ()
     { ...noFault, status: 401 },
     { ...noFault, ranges: "short" },
   ] as const;
-  const later = [{ ...cut(0.3), isChanged: true }, short, short, short, short];
+  const later = [{ ...noFault, isChanged: true }, cut(0.3), short, short, short, short];
   const archive = new FaultyArchive([[], [], [cut(0.9), refused, ...later]]);
   await withImports(archive, async (run) => {
     assert.equal(await run(), undefined);

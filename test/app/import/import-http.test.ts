@@ -108,8 +108,8 @@ describe("what web servers answer", () => {
 
   test("the next run resumes a file, unless it has changed", tier("ci"), async () => {
     for (const [later, resumedAt] of [
-      ["abcdef", 2],
-      ["uvwxyz", 0],
+      ["abcdef", [2]],
+      ["uvwxyz", [0, 0]],
     ] as const) {
       let [text, budgets] = ["abcdef", [2, 0]];
       const { answer, offsets } = breaking(() => text, {
@@ -120,7 +120,7 @@ describe("what web servers answer", () => {
       [text, budgets] = [later, []];
       count--;
       assert.equal((await imported(answer)).text, later);
-      assert.deepEqual(offsets, [0, 2, resumedAt]);
+      assert.deepEqual(offsets, [0, 2, ...resumedAt]);
     }
   });
 

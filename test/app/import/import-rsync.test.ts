@@ -286,7 +286,20 @@ describe("rsync import", () => {
       const url = `rsync://127.0.0.1:${port}/m/${address}`;
       const source = await openSource({ kind: "rsync", url });
       const directory = await source.fetch(join(work, "literal"), {});
-      assert.deepEqual([...(await scanDirectory(directory)).keys()], [name]);
+      const claims = [...(await scanDirectory(directory))].map(([path, { leaf }]) => ({
+        path,
+        leaf,
+      }));
+      assert.deepEqual(
+        claims.map(({ path }) => path),
+        [name],
+      );
+      const content = {
+        work: join(work, "literal-witness"),
+        bytes: assert.fail,
+        file: assert.fail,
+      };
+      assert.deepEqual(await source.witness(claims, content as never), [], address);
     }
   });
 

@@ -17,6 +17,8 @@ const cases = [
   ["latest/d/a.html", "v2/d/a.html", true, true],
   ["index.html", "http://mirror.example/project/index.html", false, true],
   ["latest.txt", "v2.txt", false, true],
+  ["notes-1.2.html", "notes-1.2", true, true],
+  ["index.yaml", "./", false, false],
   ["a.html", "/login", false, false],
   ["a.iso", "a.iso.html", false, false],
   ["a.iso", "a.iso?login=1", false, false],

@@ -180,7 +180,7 @@ describe("smalti serve", () => {
 
   test("check names the command that has ended, and notices if start has replaced it", async (t) => {
     await serving.stop();
-    const command = `cd ${work} && smalti serve --home ${home} site --exclude '*.tmp' --watch`;
+    const command = `cd ${work} && smalti serve site --exclude '*.tmp' --watch --home ${home}`;
     const ended = (await run("check")).stdout;
     assert.ok(ended.includes(`start its service, or run: ${command}`), ended);
     const host = endsWithUs(
@@ -188,7 +188,7 @@ describe("smalti serve", () => {
     );
     t.after(() => endChild(host, "SIGTERM"));
     const isReported = async () =>
-      /degraded.*start has replaced smalti serve/s.test((await run("check")).stdout);
+      /degraded.*runs without the --watch/s.test((await run("check")).stdout);
     await until(isReported, 60_000, "check reports it");
     rmSync(join(home, "stopped-watch.txt"));
     assert.equal(await isReported(), false);
@@ -197,7 +197,7 @@ describe("smalti serve", () => {
   test("check prints no command that would publish more without its input", async () => {
     await start("--watch", "--exclude-from", "/dev/null");
     await serving.stop();
-    assert.match((await run("check")).stdout, /run: the same smalti serve command as before/);
+    assert.match((await run("check")).stdout, /run: the same serve command as before/);
   });
 
   test("a new address is saved, and announced to the network", async () => {

@@ -76,7 +76,7 @@ export function recheckingCache(run: ImportRun): ImportRun {
 export function guardingLosses(run: ImportRun): ImportRun {
   /** Path → why it is missing, and what to do. Bound: the indices of an archive, or the packages of a lock file. */
   const missing = new Map<string, string>();
-  const cure = run.isKeeping ? "remove it with smalti rm" : "import once with --no-strict";
+  const cure = run.isKeeping ? "remove it: smalti rm TREE/PATH" : "import once with --no-strict";
   const onMissing: ImportProgress["onMissing"] = (path, why, harmful) => {
     if (harmful.includes(run.isKeeping ? "kept" : "deleted"))
       missing.set(path, `${why}; try again later, or if that is intended, ${cure}`);

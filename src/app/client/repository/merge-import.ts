@@ -72,11 +72,18 @@ export function compareImport(
   });
 }
 
+/** A registry cannot withdraw what may be another one's package. But if the repository has that, it must have the versions. */
+async function checkLeftOut(fetched: FetchedPackage, merge: Merge): Promise<void> {
+  const upstream = describeUpstream(fetched);
+  if ((await merge.edit.list(upstream.directory)).length > 0)
+    await refuseUnknown(fetched, upstream, merge);
+}
+
 async function mergePackage(fetched: FetchedPackage, merge: Merge): Promise<void> {
+  if (fetched.isLeftOut) return checkLeftOut(fetched, merge);
   const { edit, isKeeping, warn } = merge;
   const upstream = describeUpstream(fetched);
   const { index, format, offers } = upstream;
-  if (fetched.isLeftOut && (await edit.list(upstream.directory)).length === 0) return;
   if (await isAddedName(index, edit, offers))
     return warn(`note: left out, since that name was added to this repository: ${fetched.name}`);
   const listed = new Map(await format.read(index, edit));

@@ -1,7 +1,7 @@
 // A host that `smalti start` runs watches no directory. So a home records the `smalti serve --watch` that last ran it.
 
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { shellQuote } from "../../../core/base/index.ts";
 import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
 
@@ -15,9 +15,33 @@ const read = (file: string): Promise<string | undefined> =>
     () => undefined,
   );
 
-/** Returns the shell command of the last `smalti serve --watch`, if there is one. */
-export const lastWatch = async (home: string): Promise<string | undefined> =>
+const recorded = async (home: string): Promise<string | undefined> =>
   (await read(fileIn(home, "last"))) ?? read(fileIn(home, "stopped"));
+
+/** The record of a command that cannot be repeated from its words. */
+const unrepeatable = "the same serve command as before, with the same input";
+
+/** Returns a shell command that repeats this process with `args`. */
+function commandOf(args: readonly string[]): string {
+  // Without its input, `--exclude-from -` would publish what it has left out.
+  if (args.some((word) => /(^|=)(--?$|\/dev\/|\/proc\/)/.test(word))) return unrepeatable;
+  try {
+    return `cd ${shellQuote(process.cwd())} && ${["smalti", ...args].map(shellQuote).join(" ")}`;
+  } catch {
+    // The working directory is gone.
+    return unrepeatable;
+  }
+}
+
+/** The home may have moved since, and its last `--home` counts. */
+const withHome = (command: string, home: string): string =>
+  command === unrepeatable ? command : `${command} --home ${shellQuote(resolve(home))}`;
+
+/** Returns the shell command of the last `smalti serve --watch`, if there is one. */
+export async function lastWatch(home: string): Promise<string | undefined> {
+  const command = await recorded(home);
+  return command && withHome(command, home);
+}
 
 async function write(
   home: string,
@@ -32,13 +56,13 @@ async function write(
     await writeFile(fileIn(home, state), `${command}\n`, { mode: 0o600 }).catch(ignore);
 }
 
-/** Records that `smalti serve` runs the host. `command` repeats it, and is `undefined` without `--watch`. */
-export const recordServe = (home: string, command: string | undefined): Promise<void> =>
-  write(home, "last", command);
+/** Records that `smalti serve` runs the host. `args` are those of the process, or `undefined` without `--watch`. */
+export const recordServe = (home: string, args: readonly string[] | undefined): Promise<void> =>
+  write(home, "last", args && commandOf(args));
 
 /** Records that `smalti start` runs the host. Returns the findings that follow. */
 export async function recordStart(home: string): Promise<readonly HealthFinding[]> {
-  await write(home, "stopped", await lastWatch(home));
+  await write(home, "stopped", await recorded(home));
   return watchFindings(home);
 }
 
@@ -50,8 +74,8 @@ export async function watchFindings(home: string): Promise<readonly HealthFindin
   return [
     conclusion(
       "serve-failing",
-      "smalti start has replaced smalti serve --watch, so changes in its directory are not published",
-      `if that is intended, delete ${shellQuote(file)}; otherwise stop the host, and run: ${command}`,
+      "the host runs without the --watch that it had, so changes in its directory are not published",
+      `if that is intended, delete ${shellQuote(file)}; otherwise stop the host, and run: ${withHome(command, home)}`,
     ),
   ];
 }

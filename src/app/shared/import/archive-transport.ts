@@ -139,7 +139,8 @@ export class ArchiveTransport {
             ...proxyOptions(proxy),
             ...http1Only,
             requestTls: connectionOptions("https:"),
-            proxyTls: connectionOptions("https:"),
+            // With these, the client would speak TLS to a SOCKS proxy too.
+            ...(/^https:/i.test(proxy) && { proxyTls: connectionOptions("https:") }),
             proxyTunnel: false,
           });
     this.#dispatchers.set(proxy ?? "", dispatcher);

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { lstat, lutimes, mkdir, mkdtemp, readlink, realpath, rm, stat } from "node:fs/promises";
+import { lstat, mkdir, mkdtemp, readlink, realpath, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { run, transferHoursMax } from "./command.ts";
@@ -10,6 +10,8 @@ import {
   escapeModuleUrl,
   exitFilesVanished,
   exitPartialTransfer,
+  listedFiles,
+  repair,
   reportPaths,
   transfer,
 } from "./rsync/rsync.ts";
@@ -102,28 +104,27 @@ export class RsyncSource implements Source {
     return staging;
   }
 
-  /** With another time, rsync compares a file with the source's, and transfers only the differences. */
-  async recheck(staging: string, paths: Iterable<string>): Promise<boolean> {
-    for (const path of paths) {
-      const { mtimeMs } = await lstat(join(staging, path));
-      await lutimes(join(staging, path), new Date(), new Date(mtimeMs + 10_000));
-    }
-    return true;
+  recheck(staging: string, paths: Iterable<string>): Promise<boolean> {
+    return repair(this.#url, staging, paths);
   }
 
   async witness(claims: readonly Claim[], { work }: UpdateContent): Promise<readonly Mismatch[]> {
     await mkdir(work, { recursive: true });
     const directory = await mkdtemp(join(work, "rsync-"));
     try {
-      const flags = ["--links", "--executability", "--files-from=-", "--from0"];
+      const { args, input } = listedFiles(
+        this.#url,
+        directory,
+        claims.map(({ path }) => path),
+      );
       const largest = claims.reduce(
         (max, { leaf }) => Math.max(max, leaf.kind === "file" ? leaf.size : 0),
         1,
       );
       // A read-only directory could not be removed.
       const bounds = [`--max-size=${largest}`, "--chmod=Du+rwx,Fu+rw"];
-      await run("rsync", [...connectionFlags(), ...flags, ...bounds, "--", this.#url, directory], {
-        input: claims.map(({ path }) => path).join("\0"),
+      await run("rsync", [...connectionFlags(), "--links", ...bounds, ...args], {
+        input,
         allowedExitCodes: [exitPartialTransfer, exitFilesVanished],
         hoursMax: transferHoursMax,
       });

@@ -9,8 +9,8 @@ import {
 /** Age in milliseconds from which a file's date distinguishes it from later versions. */
 const settledMs = 2000;
 
-/** The changes of a resource after which its progress counts anew. */
-const versionsMax = 3;
+/** How often the progress of a transfer counts anew, because it had to start over. */
+const restartsMax = 3;
 
 /** The end of a body that is examined, bytes. */
 const tailBytes = 32;
@@ -46,8 +46,7 @@ export class Resumption {
   #version: Version;
   #mayResume = true;
   #hasWrongRanges = false;
-  /** How often the resource has changed. */
-  #versions = 0;
+  #restarts = 0;
   /** The length of the last body that nothing but the end of its connection delimited. */
   #unframedLength: number | undefined;
 
@@ -84,7 +83,7 @@ export class Resumption {
   /** Passes the body of a response on. Throws {@link TransientError} if it is interrupted. */
   async receive(response: ArchiveResponse): Promise<void> {
     const { statusCode, body, url } = response;
-    const isPart = statusCode === 206 || (rangeOf(response).first ?? 0) > 0;
+    const isPart = statusCode === 206;
     try {
       if (!isPart) await this.#begin(response);
       else if (!this.#continues(response)) throw this.#wrongRange(url);
@@ -114,13 +113,14 @@ export class Resumption {
   /** Discards the bytes so far for a response that has the whole resource. */
   async #begin(response: ArchiveResponse): Promise<void> {
     const isEncoded = response.headers["content-encoding"] !== undefined;
-    const [earlier, version] = [this.#version, this.#versionOf(response)];
-    const isSame = version.validator === earlier.validator;
-    const isShorter = (version.totalBytes ?? 0) < (earlier.totalBytes ?? 0);
-    // Some servers send a range as if it were the whole.
-    if (isSame && isShorter && !isEncoded && "range" in this.headers)
-      throw this.#wrongRange(response.url);
-    if (!isSame && this.#versions++ < versionsMax) [this.#firstLength, this.#bestLength] = [0, 0];
+    const { first = 0, totalBytes } = rangeOf(response);
+    if (first > 0) throw this.#wrongRange(response.url);
+    const version = {
+      ...this.#versionOf(response),
+      ...(totalBytes !== undefined && { totalBytes }),
+    };
+    if (!this.#mayResume && this.#restarts++ < restartsMax)
+      [this.#firstLength, this.#bestLength] = [0, 0];
     // The offsets of an encoded body are not those of the resource.
     this.#mayResume = !isEncoded && !this.#hasWrongRanges;
     this.#version = isEncoded ? {} : version;

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { messageOf } from "../../../../core/base/index.ts";
 import { run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
@@ -139,7 +139,7 @@ async function authorityEnv(directory: string, url: string): Promise<Record<stri
     const set = await git(directory, ["config", "--get-urlmatch", setting, url], {
       allowedExitCodes: [1],
     });
-    if (set.length === 0) env[own] = value;
+    if (set.length === 0) env[own] = resolve(value);
   }
   return env;
 }

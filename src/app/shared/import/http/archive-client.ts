@@ -135,6 +135,7 @@ export class ArchiveClient {
     options: ArchiveRequestOptions = {},
   ): Promise<ArchiveResponse | undefined> {
     const resumption = new Resumption(sink);
+    let hasBegun = false;
     const attempt = async (): Promise<ArchiveResponse | undefined> => {
       const range = resumption.headers;
       const headers = { ...options.headers, ...range };
@@ -148,10 +149,17 @@ export class ArchiveClient {
           resumption.startOver();
           throw new TransientError(error.message);
         }
-        if (options.isFile === true && this.#isMissing(url, error)) return undefined;
+        if (options.isFile === true && !hasBegun && this.#isMissing(url, error)) return undefined;
         throw error;
       });
       if (response === undefined) return undefined;
+      hasBegun = true;
+      // Some servers send the range with status 200, so only a response to a plain request counts as the whole.
+      if (range["range"] && response.statusCode === 200) {
+        response.body.on("error", () => undefined).destroy();
+        resumption.startOver();
+        return attempt();
+      }
       if (options.isFile === true && sink.isVerified !== true) await this.#checkRedirect(response);
       await resumption.receive(response);
       return response;
@@ -210,8 +218,9 @@ export class ArchiveClient {
     const stored =
       strongestHash(expected) === undefined ? await staging.validatorOf(path) : undefined;
     const isIntact =
-      stored?.sha256 === undefined ||
-      (await fileMatches(staging.file(path), { sha256: stored.sha256 }));
+      published !== undefined ||
+      (stored?.sha256 !== undefined &&
+        (await fileMatches(staging.file(path), { sha256: stored.sha256 })));
     if (stored !== undefined && isIntact && (await this.#isUnchanged(url, stored))) {
       staging.keep(path);
       return true;
@@ -259,8 +268,9 @@ export class ArchiveClient {
         await utimes(files.temporary, new Date(), new Date(modifiedMs));
       return validatorOf(response, download);
     } catch (error) {
-      const isInterrupted = error instanceof SourceError && !(error instanceof OtherBytesError);
-      await (isInterrupted ? download.keep() : download.discard());
+      await (error instanceof OtherBytesError
+        ? download.discard()
+        : download.keep().catch(() => undefined));
       // What an earlier run has left may be damaged.
       if (!(hasEarlierBytes && error instanceof OtherBytesError)) throw error;
     } finally {

@@ -5,11 +5,15 @@ import { unescape as decodePercent } from "node:querystring";
 import type { ArchiveResponse } from "../archive-transport.ts";
 import { SourceError } from "../source-error.ts";
 
-/** Returns host and path. Servers add and remove a final slash, `index.html` and a page's `.html`, and redirect to HTTPS. */
+/** Returns host and path. Servers add and remove a final slash and `index.html`, and redirect to HTTPS. */
 function placeOf(url: string): string {
   const { hostname, pathname } = new URL(url);
-  return hostname + decodePercent(pathname).replace(/(\/index\.\w+|(?<=\/[^/.]+)\.html?|\/)$/i, "");
+  return hostname + decodePercent(pathname).replace(/\/(index\.html?)?$/i, "");
 }
+
+/** Servers also remove `.html` from a page, or add it to a name without an extension. */
+const isSamePlace = (asked: string, found: string): boolean =>
+  [asked, asked.replace(/\.html?$/i, ""), asked.replace(/\/[^/.]+$/, "$&.html")].includes(found);
 
 const nameOf = (url: string): string | undefined =>
   decodePercent(new URL(url).pathname).split("/").at(-1);
@@ -45,9 +49,9 @@ export class Redirects {
     if (new URL(url).search !== new URL(final).search) return false;
     for (let end = asked.length; end > 0; end = asked.lastIndexOf("/", end - 1)) {
       const to = this.#moved.get(asked.slice(0, end));
-      if (to !== undefined && found === to + asked.slice(end)) return true;
+      if (to !== undefined && isSamePlace(to + asked.slice(end), found)) return true;
     }
-    return found === asked;
+    return isSamePlace(asked, found);
   }
 
   /** Throws {@link OtherPageError} for a redirected listing, unless it may be that of an alias. */

@@ -79,6 +79,48 @@ export async function transfer(
   await rm(partial, { recursive: true, force: true });
 }
 
+/** Returns the arguments and the input with which rsync fetches some files below an escaped URL into a directory. */
+export function listedFiles(
+  url: string,
+  directory: string,
+  paths: readonly string[],
+): { readonly args: readonly string[]; readonly input: string } {
+  // The daemon of rsync 3.5.0 finds listed files only from the root of its module. `/./` ends the part that is not copied.
+  const [, root = "", escaped = ""] = /^(rsync:\/\/[^/]+\/[^/]+\/)(.*)$/s.exec(url) ?? [];
+  const prefix = /\\[*?[]/.test(escaped) ? escaped.replace(/\\(.)/gs, "$1") : escaped;
+  return {
+    args: ["--executability", "--files-from=-", "--from0", "--", root, directory],
+    input: paths.map((path) => `${prefix}./${path}\0`).join(""),
+  };
+}
+
+/** Compares files with the source's by their content, and fetches those that differ. Returns whether any has changed. */
+export async function repair(
+  url: string,
+  directory: string,
+  paths: Iterable<string>,
+): Promise<boolean> {
+  const flags = [...connectionFlags(), "--checksum", "--times", "--out-format=%i"];
+  const rest = Iterator.from(paths);
+  let isChanged = false;
+  const onLine = (line: string): void => {
+    isChanged ||= !line.startsWith(".");
+  };
+  for (let batch = nextBatch(rest); batch.length > 0; batch = nextBatch(rest)) {
+    const { args, input } = listedFiles(url, directory, batch);
+    await run("rsync", [...flags, ...args], { input, onLine, hoursMax: transferHoursMax }).catch(
+      rethrowWithAdvice,
+    );
+  }
+  return isChanged;
+}
+
+/** `take` would close the iterator. */
+const nextBatch = (paths: Iterator<string>): string[] =>
+  Iterator.from({ next: () => paths.next() })
+    .take(pathsMax)
+    .toArray();
+
 /** Runs a transfer. Returns the paths that disappeared meanwhile. */
 async function runPass(
   args: readonly string[],
