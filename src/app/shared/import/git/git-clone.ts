@@ -130,13 +130,14 @@ export async function gitWithRemote(
 /** Git does not read the usual variables for certificate authorities. Its own settings come first. */
 async function authorityEnv(directory: string, url: string): Promise<Record<string, string>> {
   const env: Record<string, string> = {};
-  for (const [usual, own, setting] of [
-    ["SSL_CERT_FILE", "GIT_SSL_CAINFO", "http.sslCAInfo"],
-    ["SSL_CERT_DIR", "GIT_SSL_CAPATH", "http.sslCAPath"],
+  const { SSL_CERT_FILE: file, SSL_CERT_DIR: folder } = process.env;
+  for (const [value, setting] of [
+    [file, "CAInfo"],
+    [folder, "CAPath"],
   ] as const) {
-    const value = process.env[usual];
+    const own = `GIT_SSL_${setting.toUpperCase()}`;
     if (!value || process.env[own] || !url.startsWith("https:")) continue;
-    const set = await git(directory, ["config", "--get-urlmatch", setting, url], {
+    const set = await git(directory, ["config", "--get-urlmatch", `http.ssl${setting}`, url], {
       allowedExitCodes: [1],
     });
     if (set.length === 0) env[own] = resolve(value);
