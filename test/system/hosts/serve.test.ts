@@ -12,6 +12,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -190,6 +191,8 @@ describe("smalti serve", () => {
     const isReported = async () =>
       /degraded.*runs without the --watch/s.test((await run("check")).stdout);
     await until(isReported, 60_000, "check reports it");
+    writeFileSync(join(home, "stopped-watch.txt"), "");
+    assert.ok(await isReported(), "also if a full disk has left the record empty");
     rmSync(join(home, "stopped-watch.txt"));
     assert.equal(await isReported(), false);
   });

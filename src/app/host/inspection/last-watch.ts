@@ -1,6 +1,7 @@
 // A host that `smalti start` runs watches no directory. So a home records the `smalti serve --watch` that last ran it.
 
-import { readFile, rm, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { shellQuote } from "../../../core/base/index.ts";
 import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
@@ -9,17 +10,18 @@ import { conclusion, type HealthFinding } from "../../shared/health/index.ts";
 const fileIn = (home: string, state: "last" | "stopped"): string =>
   join(home, `${state}-watch.txt`);
 
+/** The record of a command that cannot be repeated from its words. */
+const unrepeatable = "the same serve command as before, with the same input";
+
+/** A record that is empty or unreadable still shows that there was a watcher. */
 const read = (file: string): Promise<string | undefined> =>
   readFile(file, "utf8").then(
-    (text) => text.trim().replace(/\p{Cc}/gu, "?") || undefined,
-    () => undefined,
+    (text) => (text.endsWith("\n") && text.trim().replace(/\p{Cc}/gu, "?")) || unrepeatable,
+    () => (existsSync(file) ? unrepeatable : undefined),
   );
 
 const recorded = async (home: string): Promise<string | undefined> =>
   (await read(fileIn(home, "last"))) ?? read(fileIn(home, "stopped"));
-
-/** The record of a command that cannot be repeated from its words. */
-const unrepeatable = "the same serve command as before, with the same input";
 
 /** Returns a shell command that repeats this process with `args`. */
 function commandOf(args: readonly string[]): string {
@@ -43,26 +45,25 @@ export async function lastWatch(home: string): Promise<string | undefined> {
   return command && withHome(command, home);
 }
 
-async function write(
-  home: string,
-  state: "last" | "stopped",
-  command: string | undefined,
-): Promise<void> {
-  // A host must start on a full disk too.
-  const ignore = (): void => undefined;
-  for (const old of ["last", "stopped"] as const)
-    await rm(fileIn(home, old), { force: true }).catch(ignore);
-  if (command !== undefined)
-    await writeFile(fileIn(home, state), `${command}\n`, { mode: 0o600 }).catch(ignore);
-}
+/** A host must start on a full disk too. */
+const ignore = (): void => undefined;
 
 /** Records that `smalti serve` runs the host. `args` are those of the process, or `undefined` without `--watch`. */
-export const recordServe = (home: string, args: readonly string[] | undefined): Promise<void> =>
-  write(home, "last", args && commandOf(args));
+export async function recordServe(
+  home: string,
+  args: readonly string[] | undefined,
+): Promise<void> {
+  const file = fileIn(home, "last");
+  await rename(fileIn(home, "stopped"), file).catch(ignore);
+  await (args === undefined
+    ? rm(file, { force: true })
+    : writeFile(file, `${commandOf(args)}\n`, { mode: 0o600 })
+  ).catch(ignore);
+}
 
 /** Records that `smalti start` runs the host. Returns the findings that follow. */
 export async function recordStart(home: string): Promise<readonly HealthFinding[]> {
-  await write(home, "stopped", await recorded(home));
+  await rename(fileIn(home, "last"), fileIn(home, "stopped")).catch(ignore);
   return watchFindings(home);
 }
 
