@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { Command, type Option } from "commander";
 import { allCommands } from "../../src/cli/command-table.ts";
-import { isLimitKept, notShown, shownElsewhere } from "../support/options/exceptions.ts";
+import { notShown, shownElsewhere } from "../support/options/exceptions.ts";
 import { OptionFixture, type Outcome, type Situation } from "../support/options/fixture.ts";
 import {
   administratorModes,
@@ -141,7 +141,6 @@ async function findIgnored(
         line.split(" ").some((word) => word === flag || word === option.short) && !option.mandatory;
       if (isContext ? !lacksEffect.has(flag) : isGiven) continue;
       const isFine =
-        isLimitKept(line, flag) ||
         isShownElsewhere(flag, [line, name, "*"]) ||
         (await comparison.judge(flag, sampleOf(name, option))) !== "ignored";
       if (isFine) lacksEffect.delete(flag);

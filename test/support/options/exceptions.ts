@@ -54,7 +54,6 @@ export const notShown: Readonly<Record<string, readonly string[]>> = {
   takedown: ["--gpg-key", "--max-age"],
   "takedown lift": ["--gpg-key"],
   serve: ["--delete", "--max-delete", "--delete-excluded"],
-  "import dir ./files $T --keep": ["--max-delete"],
   light: ["--external"],
   demo: ["--keep", "--consensus"],
   "config show": ["--output"],
@@ -79,7 +78,3 @@ export const notShown: Readonly<Record<string, readonly string[]>> = {
   "log append": ["--sequence", "--allow-private-keys"],
   "ref set": ["--allow-private-keys"],
 };
-
-/** A run that deletes nothing keeps a limit on deletions. Scripts for earlier releases pass it so. */
-export const isLimitKept = (line: string, flag: string): boolean =>
-  flag === "--max-delete" && /^(get|publish|cp) /.test(line) && !line.includes("--delete");

@@ -156,6 +156,22 @@ describe("an import whose local files are damaged", () => {
       assert.match((await net().run("import", ...args.split(" "))).stderr, message);
   });
 
+  test("warns of options that scripts pass without an effect", async () => {
+    await put(at("idle/file"), "x");
+    const warningOf = async (args: string) => {
+      const line = args.replace("DIR", at("idle")).split(" ");
+      return /^warning: (.*no effect.*)/m.exec((await net().run(...line)).stderr)?.[1];
+    };
+    for (const [args, warning] of [
+      ["publish DIR idle --dry-run --receipt r", "--receipt has no effect with --dry-run"],
+      ["import dir DIR idle --dry-run --observers", "--observers has no effect with --dry-run"],
+      ["import dir DIR idle --keep --max-delete 1%", "--max-delete has no effect with --keep"],
+      ["publish DIR idle --max-delete 1%", "--max-delete has no effect without --delete"],
+      ["publish DIR idle --max-delete 1% --delete", undefined],
+    ] as const)
+      assert.equal(await warningOf(args), warning);
+  });
+
   test("counts a lost file of --exclude-from as a failure", async () => {
     await put(at("plain/file"), "x");
     await put(at("excluded"), "*.tmp\n");
