@@ -113,6 +113,24 @@ describe("git import", () => {
   const packs = async (directory: string): Promise<readonly string[]> =>
     (await readdir(join(directory, "objects/pack"))).filter((name) => name.endsWith(".pack"));
 
+  test("it publishes no stash, neither at first nor later", async () => {
+    const [url, staging] = [await repository(), fresh("staging")];
+    for (const secret of ["first secret", "second secret"]) {
+      await commit(url, { other: secret.length.toString() });
+      await put(join(url, "file"), secret);
+      const blob = await git(url, "hash-object", "file");
+      await git(url, "stash");
+      const { directory, witness } = await imported(url, staging);
+      assert.doesNotMatch(await readFile(join(directory, "info/refs"), "utf8"), /stash/);
+      const packs = join(directory, "objects/pack");
+      const indices = readdirSync(packs).filter((name) => name.endsWith(".idx"));
+      assert.notDeepEqual(indices, []);
+      for (const name of indices)
+        assert.ok(!(await readFile(join(packs, name))).includes(Buffer.from(blob, "hex")), secret);
+      assert.deepEqual(await witness(), []);
+    }
+  });
+
   test("the published packs share their bytes with the clone", async () => {
     const packs = join((await imported(await repository())).directory, "objects/pack");
     const links = readdirSync(packs).map((name) => statSync(join(packs, name)).nlink);

@@ -225,15 +225,40 @@ describe("rsync import", () => {
     assert.deepEqual((await imported(staging)).fetched, ["ä b"]);
   });
 
-  test("continues a large file after a broken connection", async () => {
+  /** Breaks the connection within a large file, and every later one at once. */
+  function outage(): (sent: number, client: Socket) => void {
+    let isDown = false;
+    return (sent, client) => {
+      isDown ||= sent > 3_000_000;
+      if (isDown) client.destroy();
+    };
+  }
+
+  test("goes on although every connection breaks, as long as files arrive", async () => {
+    await emptied();
+    const names = Array.from({ length: 40 }, (_, i) => `${100 + i}`);
+    for (const name of names) await put(join(module, name), randomBytes(100_000));
+    const broken = new Set<Socket>();
+    const cut = (sent: number, client: Socket): void => {
+      if (sent > 700_000) broken.add(client.destroy());
+    };
+    await through(cut, async (at) => {
+      const { directory, paths } = await imported(undefined, at);
+      assert.deepEqual(paths.toSorted(), names);
+      for (const name of names)
+        assert.ok(
+          (await readFile(join(module, name))).equals(await readFile(join(directory, name))),
+        );
+    });
+    assert.ok(broken.size > 4, `${broken.size} connections broke`);
+  });
+
+  test("continues a large file in the next run", async () => {
     await emptied();
     const content = randomBytes(4_000_000);
     await put(join(module, "large"), content);
     const staging = relative(process.cwd(), join(work, "continued"));
-    const cut = (sent: number, client: Socket): void => {
-      if (sent > 3_000_000) client.destroy();
-    };
-    await through(cut, async (at) => {
+    await through(outage(), async (at) => {
       await assert.rejects(imported(staging, at), /^SourceError: rsync: /);
     });
     let [most, isAnew] = [0, false];
@@ -255,10 +280,7 @@ describe("rsync import", () => {
     await put(join(module, "d", "large"), randomBytes(4_000_000));
     await put(join(module, "d", "stays"), "stays");
     const staging = join(work, "abandoned");
-    const cut = (sent: number, client: Socket): void => {
-      if (sent > 3_000_000) client.destroy();
-    };
-    await through(cut, (at) => assert.rejects(imported(staging, at), /^SourceError: rsync: /));
+    await through(outage(), (at) => assert.rejects(imported(staging, at), /^SourceError: rsync: /));
     await rm(join(module, "d", "large"));
     assert.deepEqual((await imported(staging)).paths, ["d/stays"]);
   });

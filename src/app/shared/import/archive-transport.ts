@@ -10,7 +10,8 @@ import { authorityAdvice } from "../../../io/dial/index.ts";
 import { currentBandwidth, transferClock } from "../http/index.ts";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
-import { SourceError } from "./source-error.ts";
+import { isImplausiblySlow, minBytesPerS } from "./retries.ts";
+import { SourceError, TransientError } from "./source-error.ts";
 import { connectionOptions, http1Only, type SourceSsrfGuard } from "./ssrf-guard.ts";
 
 /** Idle timeout, milliseconds. */
@@ -23,17 +24,6 @@ export const concurrentRequestsMax = 6;
 const transientCodes =
   /^(ECONN|EPIPE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|ENETDOWN|ENETUNREACH|EHOSTDOWN|EHOSTUNREACH|HPE_|UND_ERR_(SOCKET|RES_CONTENT_LENGTH|\w*TIMEOUT|ABORTED))/;
 const transientStatuses: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
-
-/** A failure that a retry may overcome. */
-export class TransientError extends SourceError {
-  /** The server's `Retry-After`, milliseconds. */
-  readonly waitMs: number | undefined;
-
-  constructor(message: string, waitMs?: number) {
-    super(message);
-    this.waitMs = waitMs;
-  }
-}
 
 /** A file turned out to be a directory: it redirects to its own URL with a trailing slash. */
 export class DirectoryError extends SourceError {}
@@ -196,15 +186,6 @@ function toSourceError(url: string, error: unknown): SourceError {
     ? new TransientError(detail)
     : new SourceError(detail + authorityAdvice(code));
 }
-
-/** Time that a response may take whatever its length, milliseconds. */
-const graceMs = 60 * 60_000;
-/** Minimum average rate after that time, bytes per second. It bounds a source that sends forever. */
-const minBytesPerS = 1024;
-
-/** Whether a transfer has taken so long that it may never end. */
-export const isImplausiblySlow = (bytes: number, elapsedMs: number): boolean =>
-  elapsedMs > graceMs + (bytes / minBytesPerS) * 1000;
 
 /** Content codings that servers apply unrequested: name, decoder, and the file extensions of the same format. */
 const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [

@@ -2,7 +2,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
-import { SourceError } from "./source-error.ts";
+import { SourceError, TransientError } from "./source-error.ts";
 
 const outputBytesMax = 256 * 1024 * 1024;
 /** Characters of the error output that a message quotes, from its end. */
@@ -23,6 +23,8 @@ interface RunOptions {
   readonly input?: string | Uint8Array;
   /** Exit codes other than 0 that count as success. */
   readonly allowedExitCodes?: readonly number[];
+  /** Whether a failure is one that a retry may overcome. It is then a {@link TransientError}. */
+  readonly isTransient?: (exitCode: number | null, errorOutput: string) => boolean;
   /** Called with each line of the output as it is written. The output may then have any length, and is not returned. */
   readonly onLine?: (line: string) => void;
   /** Called with each line of the error output. */
@@ -51,7 +53,8 @@ export async function run(
   });
   if (code === 0 || allowedExitCodes.includes(code)) return output?.() ?? Buffer.alloc(0);
   const exitStatus = code === null ? `${signal}, after at most ${hoursMax} h` : `exit code ${code}`;
-  throw new SourceError(`${command}: ${errors() || `it ended with ${exitStatus}`}`);
+  const Failure = options.isTransient?.(code, errors()) === true ? TransientError : SourceError;
+  throw new Failure(`${command}: ${errors() || `it ended with ${exitStatus}`}`);
 }
 
 function start(

@@ -1,10 +1,7 @@
 import { transferClock } from "../http/index.ts";
-import {
-  type ArchiveResponse,
-  isImplausiblySlow,
-  readBody,
-  TransientError,
-} from "./archive-transport.ts";
+import { type ArchiveResponse, readBody } from "./archive-transport.ts";
+import { isImplausiblySlow } from "./retries.ts";
+import { TransientError } from "./source-error.ts";
 
 /** Age in milliseconds from which a file's date distinguishes it from later versions. */
 const settledMs = 2000;

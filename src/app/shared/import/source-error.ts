@@ -11,3 +11,14 @@ export class SourceError extends CodedError {
 
 /** A registry responds, but with other bytes than its index or a lock file names. */
 export class OtherBytesError extends SourceError {}
+
+/** A failure that a retry may overcome. */
+export class TransientError extends SourceError {
+  /** The server's `Retry-After`, milliseconds. */
+  readonly waitMs: number | undefined;
+
+  constructor(message: string, waitMs?: number) {
+    super(message);
+    this.waitMs = waitMs;
+  }
+}

@@ -64,6 +64,9 @@ const settings = [
 /** File in a clone to which git writes its packet trace. */
 const packetTraceFile = "packets";
 
+/** A working repository offers this reference like any other, although it holds uncommitted changes. */
+const stash = "refs/stash";
+
 /** Error messages of git, and what the user can do about each. */
 const advice: readonly (readonly [RegExp, string])[] = [
   [
@@ -152,14 +155,14 @@ const authorizationEnv = (url: string, login: Login): Readonly<Record<string, st
   GIT_CONFIG_VALUE_0: `Authorization: ${authorizationOf(login)}`,
 });
 
-/** Clones a repository or updates its clone: all references, and every object that they need. */
+/** Clones a repository or updates its clone: all references except the stash, and every object that they need. */
 export async function syncClone(clone: string, origin: Origin): Promise<RemoteInfo> {
   const exists = await isRepository(clone);
   // Earlier releases copied a repository on the same disk, without the objects that it borrows from others.
   if (exists && !existsSync(join(clone, "objects/info/alternates"))) {
     const all = "+refs/*:refs/*";
     const flags = ["--prune", "--update-shallow", "--no-write-fetch-head", "--quiet"];
-    await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, all]);
+    await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, all, `^${stash}`]);
   } else await createClone(clone, origin);
   if (existsSync(join(clone, "shallow"))) {
     await rm(clone, { recursive: true, force: true });
@@ -167,11 +170,27 @@ export async function syncClone(clone: string, origin: Origin): Promise<RemoteIn
       `${origin.url} is a shallow clone, without its older commits: run "git fetch --unshallow" there, or import the repository that it comes from`,
     );
   }
+  await dropStash(clone);
   const remote = await copyHead(clone, origin);
   await repack(clone);
   await git(clone, ["pack-refs", "--all", "--prune"]);
   await git(clone, ["update-server-info"]);
   return remote;
+}
+
+/** Removes the stash, which a new clone has, and the objects that only it needs. */
+async function dropStash(clone: string): Promise<void> {
+  if (
+    (await git(clone, ["show-ref", "--verify", stash], { allowedExitCodes: [1, 128] })).length === 0
+  )
+    return;
+  // Until the objects are gone, the next run must not trust this clone.
+  const unfinished = await mkdtemp(join(dirname(clone), "git-"));
+  await rename(clone, unfinished);
+  await git(unfinished, ["update-ref", "-d", stash]);
+  await git(unfinished, ["repack", "-a", "-d", "--quiet"], { hoursMax: transferHoursMax });
+  await git(unfinished, ["prune", "--expire=now"]);
+  await rename(unfinished, clone);
 }
 
 /** A crash can leave `HEAD` empty. */

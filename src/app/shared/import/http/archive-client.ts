@@ -1,6 +1,5 @@
 import { utimes } from "node:fs/promises";
-import { setTimeout as sleep } from "node:timers/promises";
-import { Backoff, type Digest, encodePath } from "../../../../core/base/index.ts";
+import { type Digest, encodePath } from "../../../../core/base/index.ts";
 import { forEachConcurrent } from "../../async/index.ts";
 import {
   type ArchiveRequestOptions,
@@ -8,7 +7,6 @@ import {
   ArchiveTransport,
   concurrentRequestsMax,
   DirectoryError,
-  TransientError,
 } from "../archive-transport.ts";
 import {
   checkedHashes,
@@ -20,6 +18,7 @@ import {
 } from "../download.ts";
 import type { Validator } from "../published-files.ts";
 import { isSettled, Resumption, type Sink } from "../resumption.ts";
+import { withRetries } from "../retries.ts";
 import { digestSink, memorySink } from "../sinks.ts";
 import {
   type Claim,
@@ -29,22 +28,14 @@ import {
   missingAtSource,
   unexpectedPath,
 } from "../source.ts";
-import { OtherBytesError, SourceError } from "../source-error.ts";
+import { OtherBytesError, SourceError, TransientError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
 import { mediaTypeOf, Redirects } from "./redirects.ts";
 
 export { DirectoryError, type ExpectedContent };
 
-/** Attempts after which a request fails, if none of them made progress. */
-const attemptsMax = 4;
-/** Longest delay after the first attempt, milliseconds. Jitter shortens each delay by up to half. */
-const firstDelayMs = 500;
-/** Delays longer than this many milliseconds are reported to the user. */
-const reportedDelayMs = 10_000;
-/** Longest `Retry-After` that an import accepts, milliseconds. */
-const waitMsMax = 15 * 60_000;
-/** The same for a writer's check, which others wait for. A failed check is repeated later. */
+/** Longest `Retry-After` in a writer's check, which others wait for, milliseconds. A failed check is repeated later. */
 const checkWaitMsMax = 30_000;
 
 /** A page or index of an archive. */
@@ -60,7 +51,7 @@ export class ArchiveClient {
   readonly redirects: Redirects = new Redirects((url) => this.#typeAfterRedirect(url));
   readonly #requests: ArchiveTransport;
   readonly #progress: ImportProgress;
-  readonly #waitMsMax: number;
+  readonly #waitMsMax: number | undefined;
   #hasReportedForbidden = false;
   #failure: { readonly error: unknown } | undefined;
 
@@ -68,7 +59,7 @@ export class ArchiveClient {
   constructor(guard: SourceSsrfGuard, progress?: ImportProgress) {
     this.#requests = new ArchiveTransport(guard);
     this.#progress = progress ?? {};
-    this.#waitMsMax = progress === undefined ? checkWaitMsMax : waitMsMax;
+    this.#waitMsMax = progress === undefined ? checkWaitMsMax : undefined;
   }
 
   /**
@@ -97,35 +88,6 @@ export class ArchiveClient {
     await response.body.dump();
     if (statusCode === 404 || statusCode === 410) return undefined;
     throw new StatusError(url, statusCode);
-  }
-
-  /** Retries `work` after transient failures. The attempt count restarts whenever `progressed` returns true. */
-  async #withRetries<T>(work: () => Promise<T>, progressed: () => boolean): Promise<T> {
-    const backoff = new Backoff({ firstMs: firstDelayMs, maxMs: this.#waitMsMax });
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await work();
-      } catch (error) {
-        if (progressed()) {
-          attempt = 1;
-          backoff.reset();
-        }
-        if (!(error instanceof TransientError) || attempt >= attemptsMax) throw error;
-        await this.#backOff(error, backoff.next());
-      }
-    }
-  }
-
-  async #backOff({ message, waitMs }: TransientError, backoffMs: number): Promise<void> {
-    const delayMs = waitMs ?? (0.5 + Math.random() / 2) * backoffMs;
-    if (delayMs > this.#waitMsMax)
-      throw new SourceError(
-        `${message}; the server asks to retry in ${Math.ceil(delayMs / 60_000)} minutes`,
-      );
-    if (delayMs > reportedDelayMs)
-      this.#progress.onNote?.(`${message}; trying again in ${Math.ceil(delayMs / 1000)} s`);
-    // After an abort, the next request fails.
-    await sleep(delayMs, undefined, { signal: this.#requests.signal }).catch(() => undefined);
   }
 
   /** The gate for all bodies: it resumes for as long as bytes arrive. Returns the last response, as {@link #get} does. */
@@ -164,7 +126,12 @@ export class ArchiveClient {
       await resumption.receive(response);
       return response;
     };
-    return this.#withRetries(attempt, () => resumption.hasProgressed());
+    return withRetries(attempt, {
+      hasProgressed: () => resumption.hasProgressed(),
+      waitMsMax: this.#waitMsMax,
+      onNote: this.#progress.onNote,
+      signal: this.#requests.signal,
+    });
   }
 
   async #checkRedirect(response: ArchiveResponse): Promise<void> {

@@ -3,14 +3,24 @@ import { mkdir, rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { currentBandwidth } from "../../http/index.ts";
 import { run, transferHoursMax } from "../command.ts";
+import { withRetries } from "../retries.ts";
 import type { ImportProgress } from "../source.ts";
 import { SourceError } from "../source-error.ts";
+import { PassProgress } from "./rsync-progress.ts";
 import { isTemporary, temporaryDirectories, temporaryPattern } from "./rsync-temporary.ts";
 
 /** Exit code of rsync for a partial transfer, for example because files are missing. */
 export const exitPartialTransfer = 23;
 /** Exit code of rsync if files disappeared while it read them. */
 export const exitFilesVanished = 24;
+
+/** Exit codes of rsync for a connection that broke, fell silent or could not be made. */
+const connectionExitCodes: readonly (number | null)[] = [10, 12, 30, 35];
+
+/** Which of its processes fails first decides the exit code. A daemon at its limit of connections is only busy. */
+const isTransient = (exitCode: number | null, errorOutput: string): boolean =>
+  connectionExitCodes.includes(exitCode) ||
+  /connection unexpectedly closed|Connection reset by peer|max connections \(/.test(errorOutput);
 
 /** Options for every connection: time out on a silent source, and keep its greeting out of the list of files. */
 export function connectionFlags(): readonly string[] {
@@ -41,7 +51,9 @@ export async function transfer(
   directory: string,
   progress: ImportProgress,
 ): Promise<void> {
-  const { temporary, others } = await listTemporaryCandidates(url);
+  const { temporary, others } = await withRetries(() => listTemporaryCandidates(url), {
+    hasProgressed: () => false,
+  });
   reportPaths(progress, "temporary files of rsync are left out", temporary);
   await mkdir(directory, { recursive: true });
   // With a relative path, the source could send a link of that name, and rsync would remove files wherever it leads.
@@ -66,15 +78,10 @@ export async function transfer(
   ];
   // A path in a rule is a pattern. Each rule ends with a zero byte.
   const input = Buffer.from(others.map((path) => `/${escapePattern(path)}\0`).join(""), "latin1");
-  let vanished = await runPass(args, input, progress).catch(async (error: unknown) => {
-    // Some releases (Debian's 3.2.7-1+deb12u6) cannot resume a file from the partial directory, and would fail forever.
-    if (!/failed verification/.test(String(error))) throw error;
-    progress.onNote?.("rsync could not resume an interrupted file; fetching it again");
-    await rm(partial, { recursive: true, force: true });
-    return runPass(args, input, progress);
-  });
+  const complete = (): Promise<readonly string[]> => runToEnd({ args, input, partial }, progress);
+  let vanished = await complete();
   for (let passes = 1; passes < passesMax && vanished.length > 0; passes++)
-    vanished = await runPass(args, input, progress);
+    vanished = await complete();
   reportPaths(progress, "files disappeared from the source during the import", vanished);
   await rm(partial, { recursive: true, force: true });
 }
@@ -121,16 +128,45 @@ const nextBatch = (paths: Iterator<string>): string[] =>
     .take(pathsMax)
     .toArray();
 
-/** Runs a transfer. Returns the paths that disappeared meanwhile. */
+/** How rsync is run for a transfer. */
+interface Invocation {
+  readonly args: readonly string[];
+  readonly input: Uint8Array;
+  /** The directory for unfinished files. */
+  readonly partial: string;
+}
+
+/** Runs a transfer, and resumes it after broken connections. Returns the paths that disappeared meanwhile. */
+function runToEnd(invocation: Invocation, progress: ImportProgress): Promise<readonly string[]> {
+  const passes = new PassProgress(invocation.partial);
+  const onBytes = (bytes: number): void => {
+    passes.noteFile(bytes);
+    progress.onBytes?.(bytes);
+  };
+  const pass = (): Promise<readonly string[]> => runPass(invocation, { ...progress, onBytes });
+  const attempt = (): Promise<readonly string[]> =>
+    pass().catch(async (error: unknown) => {
+      // A pass that fails may have changed paths that it has not reported.
+      progress.onChanged?.(undefined);
+      // Some releases (Debian's 3.2.7-1+deb12u6) cannot resume a file from the partial directory, and would fail forever.
+      if (!/failed verification/.test(String(error))) throw error;
+      progress.onNote?.("rsync could not resume an interrupted file; fetching it again");
+      await rm(invocation.partial, { recursive: true, force: true });
+      await passes.endPass();
+      return pass();
+    });
+  return withRetries(attempt, { hasProgressed: () => passes.endPass() });
+}
+
 async function runPass(
-  args: readonly string[],
-  input: Uint8Array,
+  { args, input }: Invocation,
   progress: ImportProgress,
 ): Promise<readonly string[]> {
   const vanished: string[] = [];
   await run("rsync", args, {
     input,
     allowedExitCodes: [exitFilesVanished],
+    isTransient,
     hoursMax: transferHoursMax,
     onLine: (line) => reportLine(line, progress),
     onErrorLine: (line) => {
@@ -173,6 +209,7 @@ async function listTemporaryCandidates(
   await run("rsync", [...connectionFlags(), ...listing, "--", url], {
     // The transfer itself reports what cannot be read.
     allowedExitCodes: [exitPartialTransfer, exitFilesVanished],
+    isTransient,
     hoursMax: transferHoursMax,
     onLine: (line) => {
       const [, kind, mode = "", text = ""] = /^([dl-])(\S{9}) +\d+ \S+ \S+ (.*)$/.exec(line) ?? [];
