@@ -3,8 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { CodedError, hasCode } from "../../core/base/index.ts";
-
-const signals = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const;
+import { withCleanupOnSignal } from "./signals.ts";
 
 /** Runs `work` with a temporary directory, and removes the directory afterwards, even if a signal ends the command. */
 export async function withTemporaryDirectory<T>(
@@ -14,18 +13,12 @@ export async function withTemporaryDirectory<T>(
   stop?: () => Promise<unknown>,
 ): Promise<T> {
   const directory = await mkdtemp(join(tmpdir(), "smalti-"));
-  let ending: Promise<void> | undefined;
-  const end = (signal: NodeJS.Signals): void => {
+  const cleanUp = async (): Promise<void> => {
+    if (stop !== undefined) await stop();
     rmSync(directory, { recursive: true, force: true });
-    process.kill(process.pid, signal);
   };
-  const onSignal = (signal: NodeJS.Signals): void => {
-    if (stop === undefined) end(signal);
-    else ending = stop().then(() => end(signal));
-  };
-  for (const signal of signals) process.once(signal, onSignal);
   try {
-    return await work(directory);
+    return await withCleanupOnSignal(cleanUp, () => work(directory));
   } catch (error) {
     if (!hasCode(error, "ENOSPC")) throw error;
     throw new CodedError(
@@ -33,8 +26,6 @@ export async function withTemporaryDirectory<T>(
       `${tmpdir()} has no space left for ${purpose}; set TMPDIR to a directory on another disk`,
     );
   } finally {
-    await ending;
-    for (const signal of signals) process.off(signal, onSignal);
     await rm(directory, { recursive: true, force: true });
   }
 }

@@ -18,6 +18,7 @@ import {
   parseSourceKind,
   type SourceSpec,
   sourceKinds,
+  stopPrograms,
   withoutLogin,
 } from "../../app/shared/import/index.ts";
 import { bytesText, hasCode, limits, messageOf } from "../../core/base/index.ts";
@@ -27,6 +28,7 @@ import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { progressBar } from "../lib/progress.ts";
+import { withCleanupOnSignal } from "../lib/signals.ts";
 import { addTimeoutOption } from "../lib/timeout-flag.ts";
 import { deleteExcludedOption, filterIdentity, withFilter } from "./filter-flags.ts";
 import { withImportCache } from "./import-cache.ts";
@@ -111,7 +113,9 @@ export function importCommand(program: Command): void {
     .action(
       withBwlimit((...args: [kind: string, url: string, tree: string, flags: ImportFlags]) => {
         const [kind, url, tree, flags] = args;
-        return runImport(parseSource(kind, url), tree, flags);
+        return withCleanupOnSignal(stopPrograms, () =>
+          runImport(parseSource(kind, url), tree, flags),
+        );
       }),
     );
 }

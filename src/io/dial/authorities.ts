@@ -1,4 +1,25 @@
+import { globSync, readFileSync } from "node:fs";
+import { delimiter, join } from "node:path";
 import type { SecureContext } from "node:tls";
+
+/** Returns what Node misses of the files that the environment names: OpenSSL's own format, and a list of directories. */
+function named(): readonly string[] {
+  const { SSL_CERT_FILE: file = "", SSL_CERT_DIR: directories = "" } = process.env;
+  const listed = directories.includes(delimiter) ? directories.split(delimiter) : [];
+  const hashed = listed.flatMap((cwd) =>
+    cwd === "" ? [] : globSync("????????.[0-9]", { cwd }).map((name) => join(cwd, name)),
+  );
+  return [...hashed.map(textOf), textOf(file)].filter((text) => text.includes("CERTIFICATE-----"));
+}
+
+/** OpenSSL skips a file that it cannot read, too. */
+function textOf(file: string): string {
+  try {
+    return readFileSync(file, "latin1");
+  } catch {
+    return "";
+  }
+}
 
 let context: SecureContext | undefined;
 
@@ -10,7 +31,7 @@ let context: SecureContext | undefined;
 export function trustedAuthorities(): SecureContext {
   const { createSecureContext, getCACertificates } = process.getBuiltinModule("node:tls");
   context ??= createSecureContext({
-    ca: [...new Set([...getCACertificates("default"), ...getCACertificates("system")])],
+    ca: [...new Set([...getCACertificates("default"), ...getCACertificates("system"), ...named()])],
     // As for curl, a listed certificate need not be a root.
     allowPartialTrustChain: true,
   });

@@ -1,7 +1,7 @@
 // Tier: quick
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { cp, mkdtemp, readFile, rm } from "node:fs/promises";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -41,8 +41,16 @@ test(
     const { getBytes } = await import(${JSON.stringify(client)});
     for (const host of ["localhost", "localhost", "127.0.0.1"])
       console.log(await getBytes("https://" + host + ":${port}/", 9).then(String, ({ code }) => code));`;
-    for (const variable of ["NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE"]) {
-      const env = { ...process.env, [variable]: cert };
+    const [trusted, hashed] = [`${cert}.trusted`, `${cert}.d`];
+    await runTool("openssl", ["x509", "-in", cert, "-addtrust", "serverAuth", "-out", trusted]);
+    await cp(cert, join(hashed, "0123abcd.0"));
+    for (const setting of [
+      { NODE_EXTRA_CA_CERTS: cert },
+      { SSL_CERT_FILE: cert },
+      { SSL_CERT_FILE: trusted },
+      { SSL_CERT_DIR: `${cert}.absent:${hashed}` },
+    ]) {
+      const env = { ...process.env, ...setting };
       const args = ["--input-type=module", "-e", script];
       const { stdout, stderr } = await runTool(process.execPath, args, { env });
       assert.match(stdout, /^(\d+)\n\1\nERR_TLS_CERT_ALTNAME_INVALID\n$/, stderr);

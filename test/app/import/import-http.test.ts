@@ -248,6 +248,50 @@ describe("what web servers answer", () => {
     assert.deepEqual(await readFile(join(tree, "f.gz")), gzip);
   });
 
+  test("a file that is labelled by an inner extension stays as it is, unless the server negotiates", async () => {
+    const gzip = gzipSync("plain");
+    for (const [headers, expected] of [
+      [{}, gzip],
+      [{ vary: "Accept-Encoding" }, Buffer.from("plain")],
+    ] as const) {
+      handler = (request, response) => {
+        if (request.url === "/") response.writeHead(200, html).end(page("f.gz.tbi"));
+        else response.writeHead(200, { "content-encoding": "gzip", ...headers }).end(gzip);
+      };
+      const source = await openSource({ kind: "http", url });
+      const tree = await source.fetch(join(work, String(count++)), {});
+      assert.deepEqual(await readFile(join(tree, "f.gz.tbi")), expected);
+    }
+  });
+
+  test("a file that is only labelled as encoded is resumed", tier("ci"), async () => {
+    const { answer, offsets } = breaking(() => "x".repeat(3000), {
+      bytes: () => 1000,
+      headers: () => ({ etag: '"1"', "content-encoding": "x-gzip" }),
+    });
+    assert.deepEqual((await imported(answer, { listing: page("f.gz") })).paths, ["f.gz"]);
+    assert.deepEqual(offsets, [0, 1000, 2000]);
+  });
+
+  test("a server may admit one download at a time", async () => {
+    const names = ["a", "b", "c", "d", "e", "f"];
+    let [isBusy, refused] = [false, 0];
+    const { paths } = await imported(
+      (_, response) => {
+        if (isBusy) return void response.writeHead(503, { "retry-after": "0" }).end(`${refused++}`);
+        isBusy = true;
+        response.writeHead(200, { "content-length": 2 }).write("x");
+        setTimeout(() => {
+          isBusy = false;
+          response.end("y");
+        }, 150);
+      },
+      { listing: page(...names) },
+    );
+    assert.deepEqual(paths.toSorted(), names);
+    assert.ok(refused >= 5, `${refused} requests were refused`);
+  });
+
   test("a directory may redirect to another one, but not to one above it", async () => {
     const redirecting =
       (location: string): Handler =>

@@ -2,10 +2,13 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { hash, randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { chmodSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { describe, test } from "node:test";
 import { freePorts } from "../../../src/app/host/setup/index.ts";
 import { endChild, endsWithUs } from "../../support/children.ts";
+import { main } from "../../support/cli.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { useSoleWriter } from "../../support/hosts/sole-writer.ts";
 import { serveFor } from "../../support/http/local-server.ts";
@@ -118,6 +121,43 @@ describe("an import whose local files are damaged", () => {
     assert.equal((await run()).code, 0);
   });
 
+  test("deletes the files of a listing without entries only if they are gone", async (t) => {
+    const pages = new Map([
+      ["/", '<a href="d/">d</a> <a href="g">g</a>'],
+      ["/d/", '<a href="f">f</a>'],
+      ["/d/f", "text"],
+      ["/g", "text"],
+    ]);
+    const url = await serveFor(t, (request, response) => {
+      const text = pages.get(request.url ?? "");
+      response.writeHead(text ? 200 : 404, { "content-type": "text/html" }).end(text);
+    });
+    await net().must("import", "http", url, "listed");
+    pages.set("/d/", "Checking your browser");
+    const { stderr } = await net().run("import", "http", url, "listed");
+    assert.match(stderr, /lists nothing in "d\/", but still responds for "d\/f"/);
+    assert.equal(await net().must("cat", "listed/d/f"), "text");
+    pages.delete("/d/f");
+    await net().must("import", "http", url, "listed");
+    assert.match((await net().run("cat", "listed/d/f")).stderr, /NOT_FOUND|does not exist|no /);
+  });
+
+  test("ends its rsync when it is ended itself", async (t) => {
+    needTools("rsync");
+    const silent = createServer().listen(0, "127.0.0.1");
+    t.after(() => silent.close());
+    await once(silent, "listening");
+    const url = `rsync://127.0.0.1:${(silent.address() as AddressInfo).port}/m/`;
+    const args = [main, "import", "rsync", url, "ended", "--home", at("ended")];
+    const importer = endsWithUs(spawn(process.execPath, args, { stdio: "ignore" }));
+    const [socket] = await once(silent, "connection");
+    t.after(() => socket.destroy());
+    const closed = once(socket.resume(), "close", { signal: AbortSignal.timeout(30_000) });
+    importer.kill("SIGTERM");
+    assert.deepEqual(await once(importer, "exit"), [null, "SIGTERM"]);
+    await closed;
+  });
+
   test("publishes no damaged file of rsync, after a failed run", async (t) => {
     needTools("rsync");
     const [[port], text] = [await freePorts(1), "x".repeat(9000)];
@@ -144,6 +184,18 @@ describe("an import whose local files are damaged", () => {
     assert.equal(await imports(), true);
     assert.equal(await net().must("cat", "synced/file"), text);
     assert.match(await net().must("cat", "synced/.config.backup/kept"), /named like/);
+    // The daemon reads its configuration for each connection.
+    const config = readFileSync(at("rsyncd.conf"), "utf8");
+    for (const [refused, mode] of [
+      ["checksum", 0o644],
+      ["checksum ignore-times", 0o755],
+    ] as const) {
+      await put(at("rsyncd.conf"), `${config}refuse options = ${refused}\n`);
+      await damage("rsync-cache/*/file");
+      chmodSync(at("module/d/file"), mode);
+      assert.equal(await imports(), true, refused);
+      assert.equal(await net().must("cat", "synced/file"), text);
+    }
   });
 
   test("refuses options that could have no effect", async () => {

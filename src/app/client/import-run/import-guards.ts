@@ -19,6 +19,8 @@ export interface ImportRun {
   readonly isDryRun: boolean;
   readonly isKeeping: boolean;
   readonly isStrict: boolean;
+  /** Whether the user has allowed any number of deletions. */
+  readonly mayDeleteAll?: boolean;
   /** Whether the source promises that the files of a version never change. */
   readonly isRegistry?: boolean;
   /** Identifies the filter rules, if there are any. */
@@ -27,7 +29,7 @@ export interface ImportRun {
   readonly excludes?: PathTest;
   /** Calls `source.fetch`, and reports its progress. */
   readonly fetch: (
-    progress: Pick<ImportProgress, "onChanged" | "onMissing">,
+    progress: Pick<ImportProgress, "onChanged" | "onMissing" | "onEmptyListing">,
     published?: PublishedFiles,
   ) => Promise<string>;
   readonly publish: (directory: string, hooks: ImportHooks) => Promise<void>;
@@ -92,3 +94,27 @@ export function guardingLosses(run: ImportRun): ImportRun {
     }
   });
 }
+
+/** Returns a run that takes a listing without entries for an empty directory only if a file that the tree has there is gone. */
+export function confirmingEmptyListings(run: ImportRun): ImportRun {
+  if (run.mayDeleteAll === true) return run;
+  /** Bound: the listed directories. */
+  const unconfirmed = new Set<string>();
+  const fetch: ImportRun["fetch"] = (progress, published) =>
+    run.fetch({ ...progress, onEmptyListing: (path) => unconfirmed.add(path) }, published);
+  const confirm = async (path: string): Promise<void> => {
+    const directory = parentsOf(path).find((one) => unconfirmed.delete(one));
+    if (directory === undefined || !(await run.source.serves?.(path))) return;
+    const text = `the source lists nothing in ${JSON.stringify(`${directory}/`)}, but still responds for ${JSON.stringify(path)}, so that listing may be an error page`;
+    if (!run.isKeeping)
+      throw new SourceError(`${text}; try again later, or if it is right, add --max-delete 100%`);
+    run.warn?.(`warning: ${text}`);
+  };
+  return withCheck({ ...run, fetch }, async ({ differences }) => {
+    for (const { path, after } of unconfirmed.size > 0 ? differences : [])
+      if (after === undefined) await confirm(path);
+  });
+}
+
+const parentsOf = (path: string): readonly string[] =>
+  path.split("/").map((_, depth, names) => names.slice(0, depth).join("/"));

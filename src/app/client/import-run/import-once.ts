@@ -108,6 +108,7 @@ export async function importOnce(
     source,
     staging,
     isKeeping,
+    mayDeleteAll: maxDelete === 1,
     warn,
     isDryRun: options.dryRun === true,
     filter: session.filterIdentity,

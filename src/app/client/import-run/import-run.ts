@@ -5,6 +5,7 @@ import type { Comparison, ImportHooks } from "../changes/index.ts";
 import { overlayOf } from "../publish/index.ts";
 import {
   ContentGoneError,
+  confirmingEmptyListings,
   guardingLosses,
   type ImportRun,
   recheckingCache,
@@ -16,7 +17,9 @@ export async function fetchAndPublish(run: ImportRun): Promise<void> {
   const published =
     run.source.reportsChanges === true ? undefined : await PublishedFiles.open(run.staging);
   const attempt = (one: ImportRun): Promise<void> =>
-    published ? publishStaged(guardingLosses(one), published) : publishReported(one);
+    published
+      ? publishStaged(confirmingEmptyListings(guardingLosses(one)), published)
+      : publishReported(one);
   try {
     await attempt(recheckingCache(run));
   } catch (error) {

@@ -1,13 +1,8 @@
 import { pipeline, type Transform } from "node:stream";
-import {
-  createBrotliDecompress,
-  createGunzip,
-  createInflate,
-  createZstdDecompress,
-} from "node:zlib";
 import { Agent, type Dispatcher, errors, ProxyAgent, request } from "undici";
 import { authorityAdvice } from "../../../io/dial/index.ts";
 import { currentBandwidth, transferClock } from "../http/index.ts";
+import { decoderFor } from "./content-coding.ts";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
 import { isImplausiblySlow, minBytesPerS } from "./retries.ts";
@@ -23,7 +18,10 @@ export const concurrentRequestsMax = 6;
 /** Error codes of transient failures. A closed connection is one of them. */
 const transientCodes =
   /^(ECONN|EPIPE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|ENETDOWN|ENETUNREACH|EHOSTDOWN|EHOSTUNREACH|HPE_|UND_ERR_(SOCKET|RES_CONTENT_LENGTH|\w*TIMEOUT|ABORTED))/;
-const transientStatuses: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
+/** Those from 520 on are how a CDN reports that it cannot reach its origin. */
+const transientStatuses: readonly number[] = [
+  408, 425, 429, 500, 502, 503, 504, 520, 521, 522, 523, 524,
+];
 
 /** A file turned out to be a directory: it redirects to its own URL with a trailing slash. */
 export class DirectoryError extends SourceError {}
@@ -39,6 +37,8 @@ export interface ArchiveResponse extends Dispatcher.ResponseData {
   /** The URL after redirects. */
   readonly url: string;
   readonly requestedUrl: string;
+  /** Present if the bytes of the body are not those of the resource. */
+  readonly createDecoder?: (() => Transform) | undefined;
 }
 
 /** Sends requests to an archive, through the proxies of the environment, and follows redirects. */
@@ -77,7 +77,8 @@ export class ArchiveTransport {
       const response = await this.#send(currentUrl, options);
       const { statusCode } = response;
       const isFinal = !isTransient(response) && (statusCode < 300 || statusCode >= 400);
-      if (isFinal) return { ...response, url: currentUrl, requestedUrl: url };
+      const createDecoder = decoderFor(url, response.headers);
+      if (isFinal) return { ...response, url: currentUrl, requestedUrl: url, createDecoder };
       await response.body.dump();
       if (isTransient(response))
         throw new TransientError(`${url}: HTTP ${statusCode}`, retryAfterMs(response));
@@ -187,27 +188,10 @@ function toSourceError(url: string, error: unknown): SourceError {
     : new SourceError(detail + authorityAdvice(code));
 }
 
-/** Content codings that servers apply unrequested: name, decoder, and the file extensions of the same format. */
-const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
-  [/^(x-)?gzip$/, createGunzip, /\.(gz|tgz|svgz)$/i],
-  [/^br$/, createBrotliDecompress, /\.br$/i],
-  [/^zstd$/, createZstdDecompress, /\.(zst|tzst)$/i],
-  [/^deflate$/, createInflate, /\.zz$/i],
-];
-
-/** Decodes a body that has a content coding, unless the file's extension shows that it is stored in that format. */
-function decodeBody({
-  requestedUrl,
-  headers,
-  body: raw,
-}: ArchiveResponse): AsyncIterable<Uint8Array> {
+function decodeBody({ createDecoder, body: raw }: ArchiveResponse): AsyncIterable<Uint8Array> {
   const { inbound } = currentBandwidth();
   const body = inbound.bytesPerSecond === 0 ? raw : inbound.pace(raw);
-  const coding = String(headers["content-encoding"] ?? "identity").toLowerCase();
-  const [, createDecoder, extensions] = codings.find(([name]) => name.test(coding)) ?? [];
-  if (createDecoder === undefined || extensions?.test(new URL(requestedUrl).pathname) === true)
-    return body;
-  return pipeline(body, createDecoder(), () => undefined);
+  return createDecoder === undefined ? body : pipeline(body, createDecoder(), () => undefined);
 }
 
 /** Yields the body of a response. Throws {@link SourceError} if it is interrupted or never ends. */

@@ -16,6 +16,18 @@ export const transferHoursMax = 24;
 const repositoryVariables =
   /^GIT_(DIR|WORK_TREE|COMMON_DIR|INDEX_FILE|OBJECT_DIRECTORY|ALTERNATE_OBJECT_DIRECTORIES|QUARANTINE_PATH|NAMESPACE|PREFIX|CONFIG|CONFIG_PARAMETERS|CONFIG_COUNT|SHALLOW_FILE|GRAFT_FILE|REPLACE_REF_BASE|IMPLICIT_WORK_TREE|INTERNAL_SUPER_PREFIX)$/;
 
+/** Bound: the programs of the running imports and checks. */
+const running = new Set<ChildProcessWithoutNullStreams>();
+/** Time that a program gets to end, in which rsync saves its unfinished file, milliseconds. */
+const stopMs = 5000;
+
+/** Ends the running programs. Without their parent, they would go on writing into the files of the next run. */
+export async function stopPrograms(): Promise<void> {
+  const signal = AbortSignal.timeout(stopMs);
+  const ends = Array.from(running, (child) => child.kill() && once(child, "close", { signal }));
+  await Promise.allSettled(ends);
+}
+
 interface RunOptions {
   readonly cwd?: string;
   /** Added to the environment. Unlike arguments, other users of this machine cannot read it. */
@@ -23,7 +35,7 @@ interface RunOptions {
   readonly input?: string | Uint8Array;
   /** Exit codes other than 0 that count as success. */
   readonly allowedExitCodes?: readonly number[];
-  /** Whether a failure is one that a retry may overcome. It is then a {@link TransientError}. */
+  /** Whether a failure is one that a retry may overcome. It is then a {@link TransientError}, as is the end of `hoursMax`. */
   readonly isTransient?: (exitCode: number | null, errorOutput: string) => boolean;
   /** Called with each line of the output as it is written. The output may then have any length, and is not returned. */
   readonly onLine?: (line: string) => void;
@@ -42,6 +54,7 @@ export async function run(
   options: RunOptions = {},
 ): Promise<Buffer> {
   const { allowedExitCodes = [], onLine, onErrorLine, hoursMax = 1 } = options;
+  const deadlineMs = performance.now() + hoursMax * hourMs;
   const child = start(command, args, options);
   const output = onLine === undefined ? collectBytes(child.stdout, () => child.kill()) : undefined;
   if (onLine !== undefined) createInterface({ input: child.stdout }).on("line", onLine);
@@ -53,7 +66,9 @@ export async function run(
   });
   if (code === 0 || allowedExitCodes.includes(code)) return output?.() ?? Buffer.alloc(0);
   const exitStatus = code === null ? `${signal}, after at most ${hoursMax} h` : `exit code ${code}`;
-  const Failure = options.isTransient?.(code, errors()) === true ? TransientError : SourceError;
+  const { isTransient } = options;
+  const mayRetry = isTransient && (performance.now() >= deadlineMs || isTransient(code, errors()));
+  const Failure = mayRetry ? TransientError : SourceError;
   throw new Failure(`${command}: ${errors() || `it ended with ${exitStatus}`}`);
 }
 
@@ -71,7 +86,11 @@ function start(
   });
   // The `timeout` of `spawn` would keep this process alive if the program is not installed.
   const timer = setTimeout(() => child.kill(), hoursMax * hourMs).unref();
-  child.once("close", () => clearTimeout(timer));
+  running.add(child);
+  child.once("close", () => {
+    clearTimeout(timer);
+    running.delete(child);
+  });
   // A program may exit before it has read all input.
   child.stdin.on("error", () => undefined);
   child.stdin.end(input);

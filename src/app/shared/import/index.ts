@@ -11,6 +11,7 @@
 export { compressionSuffixes, readIndex } from "./apt/apt-index.ts";
 export { gpgvFault, unverifiedText } from "./apt/apt-signature.ts";
 export { fieldOf, linesOf, type Stanza, stanzasOf } from "./apt/deb822.ts";
+export { stopPrograms } from "./command.ts";
 export { strongestHash } from "./download.ts";
 export { authorizationOf, withoutLogin } from "./login.ts";
 export { savedLogin } from "./netrc.ts";

@@ -109,7 +109,7 @@ export class Resumption {
 
   /** Discards the bytes so far for a response that has the whole resource. */
   async #begin(response: ArchiveResponse): Promise<void> {
-    const isEncoded = response.headers["content-encoding"] !== undefined;
+    const isEncoded = response.createDecoder !== undefined;
     const { first = 0, totalBytes } = rangeOf(response);
     if (first > 0) throw this.#wrongRange(response.url);
     const version = {
@@ -165,7 +165,7 @@ export class Resumption {
     const isAsLong =
       end <= (totalBytes ?? 0) &&
       (lengthIn(headers["content-length"]) ?? end - first) === end - first;
-    return isRest && isAsLong && isSameVersion && headers["content-encoding"] === undefined;
+    return isRest && isAsLong && isSameVersion && response.createDecoder === undefined;
   }
 }
 

@@ -64,3 +64,35 @@ async function backOff(
   // After an abort, the next attempt fails.
   await sleep(delayMs, undefined, { signal }).catch(() => undefined);
 }
+
+/**
+ * The progress of all transfers from one source. A server may admit only a few connections at a time, so a transfer that
+ * it refuses is not stuck while others advance.
+ */
+export class SharedProgress {
+  #advances = 0;
+  /** Bound: the concurrent requests. */
+  readonly #receiving = new Set<Promise<unknown>>();
+
+  /** Awaits the receipt of a body. `isFurther` tells afterwards whether it has advanced its transfer. */
+  async receive(body: Promise<void>, isFurther: () => boolean): Promise<void> {
+    const counted = body.finally(() => {
+      this.#receiving.delete(counted);
+      this.#advances += Number(isFurther());
+    });
+    this.#receiving.add(counted);
+    await counted;
+  }
+
+  /** Returns a function that tells whether any transfer has advanced since its last call. It waits for a running one. */
+  watch(): () => Promise<boolean> {
+    let seen = this.#advances;
+    return async () => {
+      if (seen === this.#advances && this.#receiving.size > 0)
+        await Promise.race(this.#receiving).catch(() => undefined);
+      const hasAdvanced = seen !== this.#advances;
+      seen = this.#advances;
+      return hasAdvanced;
+    };
+  }
+}

@@ -121,6 +121,8 @@ export interface ImportProgress {
     why: string,
     harmful: readonly ("deleted" | "kept")[],
   ) => void;
+  /** Reports a directory, `""` for the root, whose listing has a page without entries. That may be an error page. */
+  readonly onEmptyListing?: (directory: string) => void;
   /** Reports a path that may have been added, changed or removed; `undefined` if it has no valid name. */
   readonly onChanged?: (path: string | undefined) => void;
 }
@@ -146,6 +148,8 @@ export interface Source {
    * cache. Returns whether another {@link fetch} must come first, which repairs them.
    */
   recheck?(work: string, paths: Iterable<string>): Promise<boolean>;
+  /** Whether the source responds to a request for a file, whether or not it lists that file. */
+  serves?(path: string): Promise<boolean>;
   /** Called if the result of the last {@link fetch} with this `work` was not published. */
   onNotPublished?(work: string): Promise<void>;
 }

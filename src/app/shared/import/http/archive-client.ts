@@ -18,7 +18,7 @@ import {
 } from "../download.ts";
 import type { Validator } from "../published-files.ts";
 import { isSettled, Resumption, type Sink } from "../resumption.ts";
-import { withRetries } from "../retries.ts";
+import { SharedProgress, withRetries } from "../retries.ts";
 import { digestSink, memorySink } from "../sinks.ts";
 import {
   type Claim,
@@ -51,6 +51,7 @@ export class ArchiveClient {
   readonly redirects: Redirects = new Redirects((url) => this.#typeAfterRedirect(url));
   readonly #requests: ArchiveTransport;
   readonly #progress: ImportProgress;
+  readonly #transfers = new SharedProgress();
   readonly #waitMsMax: number | undefined;
   #hasReportedForbidden = false;
   #failure: { readonly error: unknown } | undefined;
@@ -87,7 +88,7 @@ export class ArchiveClient {
       return response;
     await response.body.dump();
     if (statusCode === 404 || statusCode === 410) return undefined;
-    throw new StatusError(url, statusCode);
+    throw new StatusError(url, response);
   }
 
   /** The gate for all bodies: it resumes for as long as bytes arrive. Returns the last response, as {@link #get} does. */
@@ -123,11 +124,11 @@ export class ArchiveClient {
         return attempt();
       }
       if (options.isFile === true && sink.isVerified !== true) await this.#checkRedirect(response);
-      await resumption.receive(response);
+      await this.#transfers.receive(resumption.receive(response), () => resumption.hasProgressed());
       return response;
     };
     return withRetries(attempt, {
-      hasProgressed: () => resumption.hasProgressed(),
+      hasProgressed: this.#transfers.watch(),
       waitMsMax: this.#waitMsMax,
       onNote: this.#progress.onNote,
       signal: this.#requests.signal,
@@ -259,10 +260,11 @@ export class ArchiveClient {
   async fetchDigest(
     url: string,
     max: number,
+    options: ArchiveRequestOptions = {},
   ): Promise<{ readonly digest: Digest; readonly size: number } | undefined> {
     const sink = digestSink(url, max);
     try {
-      if ((await this.#transfer(url, sink)) === undefined) return undefined;
+      if ((await this.#transfer(url, sink, options)) === undefined) return undefined;
     } catch (error) {
       if (sink.length <= max) throw error;
     }
@@ -296,9 +298,13 @@ export class ArchiveClient {
 class StatusError extends SourceError {
   readonly status: number;
 
-  constructor(url: string, status: number) {
+  constructor(url: string, { statusCode: status, url: final }: ArchiveResponse) {
+    const { origin } = new URL(final);
     const hint = {
-      401: "; the server requires a password: use https://USER:PASSWORD@HOST/…, or add a line to ~/.netrc",
+      401:
+        origin === new URL(url).origin
+          ? "; the server requires a password: use https://USER:PASSWORD@HOST/…, or add a line to ~/.netrc"
+          : `; it redirects to ${origin}, which requires a password, and a redirect gets none: import from that address`,
       403: " (forbidden)",
     }[status];
     super(`${url}: HTTP ${status}${hint ?? ""}`);

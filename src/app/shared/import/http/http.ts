@@ -7,6 +7,7 @@ import { SourceError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import { ArchiveClient, DirectoryError, urlBelow } from "./archive-client.ts";
+import { OtherPageError } from "./redirects.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
 /** Maximum number of pages over which a server may spread the listing of one directory. */
@@ -22,6 +23,7 @@ interface Anchor {
 interface ListingPage {
   readonly anchors: readonly Anchor[];
   readonly url: string;
+  readonly isEmpty: boolean;
 }
 
 function parseAnchors(html: string, page: string): readonly Anchor[] {
@@ -178,6 +180,7 @@ export class HttpSource implements Source {
     const page = `${urlBelow(this.#url, path).replace(/\/+$/, "")}/`;
     const names = new Set<string>();
     for await (const listingPage of this.#fetchPages(web, page, path === "")) {
+      if (listingPage.isEmpty) progress.onEmptyListing?.(path);
       for (const name of entryNames(listingPage, path, progress)) names.add(name);
       if (names.size > limits.changesMax)
         throw new SourceError(`${page} has more than ${limits.changesMax} paths`);
@@ -217,7 +220,20 @@ export class HttpSource implements Source {
     const anchors = parseAnchors(document.bytes.toString(), url);
     const isEmpty = !anchors.some(({ href }) => childLink(url, href));
     await web.redirects.checkListing(page, url, { isRoot, isEmpty });
-    return { anchors, url };
+    return { anchors, url, isEmpty };
+  }
+
+  async serves(path: string): Promise<boolean> {
+    const web = new ArchiveClient(this.#guard, {});
+    try {
+      return (await web.fetchDigest(urlBelow(this.#url, path), 0, { isFile: true })) !== undefined;
+    } catch (error) {
+      if (error instanceof DirectoryError) return false;
+      if (error instanceof OtherPageError) return true;
+      throw error;
+    } finally {
+      await web.close();
+    }
   }
 
   async witness(claims: readonly Claim[]): Promise<readonly Mismatch[]> {

@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
 import { mkdir, rm } from "node:fs/promises";
-import { resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { currentBandwidth } from "../../http/index.ts";
 import { run, transferHoursMax } from "../command.ts";
 import { withRetries } from "../retries.ts";
@@ -17,10 +17,13 @@ export const exitFilesVanished = 24;
 /** Exit codes of rsync for a connection that broke, fell silent or could not be made. */
 const connectionExitCodes: readonly (number | null)[] = [10, 12, 30, 35];
 
+const isRefusal = (errorOutput: string): boolean => /configured to refuse/.test(errorOutput);
+
 /** Which of its processes fails first decides the exit code. A daemon at its limit of connections is only busy. */
 const isTransient = (exitCode: number | null, errorOutput: string): boolean =>
-  connectionExitCodes.includes(exitCode) ||
-  /connection unexpectedly closed|Connection reset by peer|max connections \(/.test(errorOutput);
+  !isRefusal(errorOutput) &&
+  (connectionExitCodes.includes(exitCode) ||
+    /connection unexpectedly closed|Connection reset by peer|max connections \(/.test(errorOutput));
 
 /** Options for every connection: time out on a silent source, and keep its greeting out of the list of files. */
 export function connectionFlags(): readonly string[] {
@@ -107,7 +110,6 @@ export async function repair(
   directory: string,
   paths: Iterable<string>,
 ): Promise<boolean> {
-  const flags = [...connectionFlags(), "--checksum", "--times", "--out-format=%i"];
   const rest = Iterator.from(paths);
   let isChanged = false;
   const onLine = (line: string): void => {
@@ -115,9 +117,19 @@ export async function repair(
   };
   for (let batch = nextBatch(rest); batch.length > 0; batch = nextBatch(rest)) {
     const { args, input } = listedFiles(url, directory, batch);
-    await run("rsync", [...flags, ...args], { input, onLine, hoursMax: transferHoursMax }).catch(
-      rethrowWithAdvice,
-    );
+    const flags = [...connectionFlags(), "--times", "--out-format=%i", ...args];
+    const options = { input, onLine, isTransient, hoursMax: transferHoursMax };
+    const isAccepted = (how: string): Promise<boolean> =>
+      withRetries(() => run("rsync", [how, ...flags], options), {
+        hasProgressed: () => false,
+      }).then(
+        () => true,
+        (error: unknown) => (isRefusal(String(error)) ? false : rethrowWithAdvice(error)),
+      );
+    // Many public daemons refuse the first. The second also sends only the blocks that differ.
+    if ((await isAccepted("--checksum")) || (await isAccepted("--ignore-times"))) continue;
+    for (const path of batch) await rm(join(directory, path), { force: true });
+    isChanged = true;
   }
   return isChanged;
 }
