@@ -6,7 +6,7 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { zstdCompressSync } from "node:zlib";
+import { gzipSync, zstdCompressSync } from "node:zlib";
 import { openSource } from "../../../src/app/shared/import/index.ts";
 
 const file = Buffer.alloc(2000, "x");
@@ -34,6 +34,11 @@ const servers: Record<string, readonly [(socket: Socket, n: number) => void, num
         "Transfer-Encoding: chunked\r\n",
         `7d0\r\n${file}\r\n${n > 1 ? "0\r\n\r\n" : ""}`,
       ),
+    3,
+  ],
+  "compresses without a length, and breaks off once": [
+    (socket, n) =>
+      send(socket, "Content-Encoding: gzip\r\n", gzipSync(file).subarray(0, n > 1 ? 9999 : 20)),
     3,
   ],
   "compresses with Zstandard unasked": [

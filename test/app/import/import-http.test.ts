@@ -292,6 +292,27 @@ describe("what web servers answer", () => {
     assert.ok(refused >= 5, `${refused} requests were refused`);
   });
 
+  test("an address with a query or a fragment is refused", async () => {
+    for (const end of ["?C=M&O=D", "#files"])
+      await assert.rejects(
+        openSource({ kind: "http", url: `${url}/${end}` }),
+        /no query or fragment/,
+      );
+  });
+
+  test("a busy server's response does not pass for proof that it is not under maintenance", async () => {
+    for (const busyTimes of [2, Number.POSITIVE_INFINITY]) {
+      let probes = 0;
+      const importing = imported(({ url: path = "" }, response) => {
+        if (path === "/down.txt") response.end("Back soon");
+        else if (path !== "/f" && probes++ < busyTimes)
+          response.writeHead(429, { "retry-after": "0" }).end();
+        else response.writeHead(302, { location: "/down.txt" }).end();
+      });
+      await assert.rejects(importing, busyTimes === 2 ? /redirects to another page/ : /HTTP 429/);
+    }
+  });
+
   test("a directory may redirect to another one, but not to one above it", async () => {
     const redirecting =
       (location: string): Handler =>

@@ -253,6 +253,22 @@ describe("rsync import", () => {
     assert.ok(broken.size > 4, `${broken.size} connections broke`);
   });
 
+  test("compares cached files although every connection breaks before the last of them", async () => {
+    await emptied();
+    const names = Array.from({ length: 800 }, (_, i) => `${1000 + i}`);
+    for (const name of names) await put(join(module, name), name);
+    const { directory } = await imported();
+    await writeFile(join(directory, "1799"), "lost");
+    const cut = (sent: number, client: Socket): void => {
+      if (sent > 10_000) client.destroy();
+    };
+    await through(cut, async (at) => {
+      const source = await openSource({ kind: "rsync", url: `rsync://127.0.0.1:${at}/m/` });
+      assert.equal(await source.recheck?.(directory, names), true);
+    });
+    assert.equal(await readFile(join(directory, "1799"), "utf8"), "1799");
+  });
+
   test("continues a large file in the next run", async () => {
     await emptied();
     const content = randomBytes(4_000_000);

@@ -42,7 +42,8 @@ for (const [path, target, hasEveryPath, isFile] of cases)
       hasEveryPath && !url.includes("/latest/") ? type : undefined,
     );
     await redirects.checkListing(`${root}latest/`, `${root}v2/`, { isRoot: false, isEmpty: false });
-    const checked = redirects.checkFile(response);
+    const fault = redirects.faultOf(response);
+    const checked = fault ? Promise.reject(fault) : redirects.confirmFile(response);
     await (isFile
       ? assert.doesNotReject(checked)
       : assert.rejects(checked, /redirects to another page/));

@@ -97,6 +97,8 @@ export class ArchiveTransport {
     try {
       return await request(url, {
         method,
+        headersTimeout: idleTimeoutMs,
+        bodyTimeout: idleTimeoutMs,
         dispatcher: await this.#dispatcherFor(new URL(url)),
         headers: {
           "user-agent": "smalti-import",
@@ -116,12 +118,7 @@ export class ArchiveTransport {
     this.signal.throwIfAborted();
     const existing = this.#dispatchers.get(proxy ?? "");
     if (existing !== undefined) return existing;
-    const options = {
-      // Each download may need a second request before it reads its body.
-      connections: 2 * concurrentRequestsMax,
-      headersTimeout: idleTimeoutMs,
-      bodyTimeout: idleTimeoutMs,
-    };
+    const options = { connections: concurrentRequestsMax };
     const dispatcher =
       proxy === undefined
         ? new Agent({ ...options, connect: this.#guard.connector })
@@ -171,8 +168,8 @@ function isDirectoryOf(address: string, file: string): boolean {
   return new URL(address).pathname === `${new URL(file).pathname}/`;
 }
 
-/** Converts what the HTTP client throws, also while a body is read. */
-function toSourceError(url: string, error: unknown): SourceError {
+/** Converts what the HTTP client throws. Once a body has begun, any failure may be a broken transfer. */
+function toSourceError(url: string, error: unknown, { isInBody = false } = {}): SourceError {
   if (error instanceof TransientError) return error;
   if (error instanceof SourceError)
     return error.message.includes(url) ? error : new SourceError(`${url}: ${error.message}`);
@@ -182,8 +179,7 @@ function toSourceError(url: string, error: unknown): SourceError {
       `${url}: the proxy requires a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
     );
   const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
-  // The parser names no code for a chunked body that ends early.
-  return transientCodes.test(code) || error instanceof errors.HTTPParserError
+  return isInBody || transientCodes.test(code) || error instanceof errors.HTTPParserError
     ? new TransientError(detail)
     : new SourceError(detail + authorityAdvice(code));
 }
@@ -192,6 +188,11 @@ function decodeBody({ createDecoder, body: raw }: ArchiveResponse): AsyncIterabl
   const { inbound } = currentBandwidth();
   const body = inbound.bytesPerSecond === 0 ? raw : inbound.pace(raw);
   return createDecoder === undefined ? body : pipeline(body, createDecoder(), () => undefined);
+}
+
+/** Closes a response without reading its body. */
+export function discardBody({ body }: ArchiveResponse): void {
+  body.on("error", () => undefined).destroy();
 }
 
 /** Yields the body of a response. Throws {@link SourceError} if it is interrupted or never ends. */
@@ -209,7 +210,7 @@ export async function* readBody(response: ArchiveResponse): AsyncGenerator<Buffe
         throw new SourceError(`it sends less than ${minBytesPerS} bytes a second`);
     }
   } catch (error) {
-    throw toSourceError(url, error);
+    throw toSourceError(url, error, { isInBody: true });
   }
 }
 

@@ -53,7 +53,7 @@ export async function run(
   args: readonly string[],
   options: RunOptions = {},
 ): Promise<Buffer> {
-  const { allowedExitCodes = [], onLine, onErrorLine, hoursMax = 1 } = options;
+  const { allowedExitCodes = [], onLine, onErrorLine, isTransient, hoursMax = 1 } = options;
   const deadlineMs = performance.now() + hoursMax * hourMs;
   const child = start(command, args, options);
   const output = onLine === undefined ? collectBytes(child.stdout, () => child.kill()) : undefined;
@@ -64,10 +64,10 @@ export async function run(
     const isMissing = error.code === "ENOENT" && error.syscall?.startsWith("spawn") === true;
     throw new SourceError(`${command}: ${isMissing ? "it is not installed" : error.message}`);
   });
-  if (code === 0 || allowedExitCodes.includes(code)) return output?.() ?? Buffer.alloc(0);
-  const exitStatus = code === null ? `${signal}, after at most ${hoursMax} h` : `exit code ${code}`;
-  const { isTransient } = options;
   const mayRetry = isTransient && (performance.now() >= deadlineMs || isTransient(code, errors()));
+  if (code === 0 || (allowedExitCodes.includes(code) && !mayRetry))
+    return output?.() ?? Buffer.alloc(0);
+  const exitStatus = code === null ? `${signal}, after at most ${hoursMax} h` : `exit code ${code}`;
   const Failure = mayRetry ? TransientError : SourceError;
   throw new Failure(`${command}: ${errors() || `it ended with ${exitStatus}`}`);
 }

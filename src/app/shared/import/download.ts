@@ -146,6 +146,10 @@ export class Download implements Sink {
     return this.#hash.copy().digest("hex");
   }
 
+  get isComplete(): boolean {
+    return this.digest === strongestHash(this.#options.expected)?.hex;
+  }
+
   async restart(version: Version): Promise<void> {
     refuseTooLarge(this.#options.url, version.totalBytes ?? 0);
     await this.#removeRecord();
@@ -180,8 +184,7 @@ export class Download implements Sink {
     const { size } = this.#options.expected;
     if (size !== undefined && this.length !== size)
       throw new OtherBytesError(`${this.#options.url} has ${this.length} bytes, not ${size}`);
-    const expectedHash = strongestHash(this.#options.expected);
-    if (expectedHash !== undefined && this.digest !== expectedHash.hex)
+    if (this.isVerified && !this.isComplete)
       throw new OtherBytesError(
         `${this.#options.url} does not match the hash in its index; the archive may be updating`,
       );

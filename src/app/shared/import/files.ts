@@ -11,10 +11,10 @@ import {
   exitFilesVanished,
   exitPartialTransfer,
   listedFiles,
-  repair,
   reportPaths,
   transfer,
 } from "./rsync/rsync.ts";
+import { repair } from "./rsync/rsync-repair.ts";
 import { findTemporaryFiles } from "./rsync/rsync-temporary.ts";
 import {
   type Claim,

@@ -101,5 +101,10 @@ function createGuard({
       throw new SourceError(
         `${address.replace(/\/\/.*@/s, "//")} is not an HTTP address${address.includes("@") ? "; in a password, write / as %2F" : ""}`,
       );
+  // The paths of the files are appended to the address.
+  if (/[?#]/.test(url))
+    throw new SourceError(
+      `the address of a source has no query or fragment; use ${url.replace(/[?#].*/s, "")}`,
+    );
   return new SourceSsrfGuard({ url, login, also });
 }

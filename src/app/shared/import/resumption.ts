@@ -1,5 +1,5 @@
 import { transferClock } from "../http/index.ts";
-import { type ArchiveResponse, readBody } from "./archive-transport.ts";
+import { type ArchiveResponse, discardBody, readBody } from "./archive-transport.ts";
 import { isImplausiblySlow } from "./retries.ts";
 import { TransientError } from "./source-error.ts";
 
@@ -26,6 +26,8 @@ export interface Sink {
   readonly version?: Version | undefined;
   /** Whether a hash will expose bytes of two versions, so that resuming needs no validator. */
   readonly isVerified?: boolean;
+  /** Whether the bytes so far have the hash that an index gives. */
+  readonly isComplete?: boolean;
   /** The length that an index gives. */
   readonly expectedLength?: number | undefined;
   /** Discards all bytes. Those that follow belong to this version. */
@@ -79,13 +81,13 @@ export class Resumption {
 
   /** Passes the body of a response on. Throws {@link TransientError} if it is interrupted. */
   async receive(response: ArchiveResponse): Promise<void> {
-    const { statusCode, body, url } = response;
+    const { statusCode, url } = response;
     const isPart = statusCode === 206;
     try {
       if (!isPart) await this.#begin(response);
       else if (!this.#continues(response)) throw this.#wrongRange(url);
     } catch (error) {
-      body.on("error", () => undefined).destroy();
+      discardBody(response);
       throw error;
     }
     const { end = Infinity } = isPart ? rangeOf(response) : {};
@@ -140,12 +142,12 @@ export class Resumption {
 
   /** A connection that breaks looks like the end of a body without framing, so such a body must end twice at one length. */
   #confirmEnd({ headers, url }: ArchiveResponse, tail: string): void {
-    const { length, isVerified, expectedLength = length } = this.#sink;
+    const { length, isComplete, expectedLength = length } = this.#sink;
     const isFramed = (headers["content-length"] ?? headers["transfer-encoding"]) !== undefined;
     if (!isFramed && length < expectedLength)
       throw new TransientError(`${url}: the response ends at byte ${length} of ${expectedLength}`);
     // A generated listing may differ in length each time.
-    if (isFramed || isVerified || /<\/html>\s*$/i.test(tail) || length === this.#unframedLength)
+    if (isFramed || isComplete || /<\/html>\s*$/i.test(tail) || length === this.#unframedLength)
       return;
     this.#unframedLength = length;
     this.startOver();

@@ -7,6 +7,7 @@ import {
   ArchiveTransport,
   concurrentRequestsMax,
   DirectoryError,
+  discardBody,
 } from "../archive-transport.ts";
 import {
   checkedHashes,
@@ -54,6 +55,8 @@ export class ArchiveClient {
   readonly #transfers = new SharedProgress();
   readonly #waitMsMax: number | undefined;
   #hasReportedForbidden = false;
+  /** False if HEAD requests have only ever failed, so that their retries would delay every file. */
+  #hasHead: boolean | undefined;
   #failure: { readonly error: unknown } | undefined;
 
   /** `progress`: absent for a writer's check. */
@@ -92,7 +95,7 @@ export class ArchiveClient {
   }
 
   /** The gate for all bodies: it resumes for as long as bytes arrive. Returns the last response, as {@link #get} does. */
-  #transfer(
+  async #transfer(
     url: string,
     sink: Sink,
     options: ArchiveRequestOptions = {},
@@ -119,14 +122,27 @@ export class ArchiveClient {
       hasBegun = true;
       // Some servers send the range with status 200, so only a response to a plain request counts as the whole.
       if (range["range"] && response.statusCode === 200) {
-        response.body.on("error", () => undefined).destroy();
+        discardBody(response);
         resumption.startOver();
         return attempt();
       }
-      if (options.isFile === true && sink.isVerified !== true) await this.#checkRedirect(response);
+      // A hash would expose another page too, but only after it has replaced the bytes so far.
+      const isAtRisk = options.isFile === true && (sink.isVerified !== true || sink.length > 0);
+      const fault = isAtRisk ? this.redirects.faultOf(response) : undefined;
+      if (fault !== undefined) {
+        discardBody(response);
+        throw fault;
+      }
       await this.#transfers.receive(resumption.receive(response), () => resumption.hasProgressed());
       return response;
     };
+    const response = await this.#withRetries(attempt);
+    if (response && options.isFile === true && sink.isVerified !== true)
+      await this.redirects.confirmFile(response);
+    return response;
+  }
+
+  #withRetries<T>(attempt: () => Promise<T>): Promise<T> {
     return withRetries(attempt, {
       hasProgressed: this.#transfers.watch(),
       waitMsMax: this.#waitMsMax,
@@ -135,19 +151,20 @@ export class ArchiveClient {
     });
   }
 
-  async #checkRedirect(response: ArchiveResponse): Promise<void> {
-    // The body is read later.
-    response.body.on("error", () => undefined);
-    await this.redirects.checkFile(response).catch((error: unknown) => {
-      response.body.destroy();
-      throw error;
+  /** The gate for requests without a body. Returns `undefined` if the server refuses, and throws if it stays busy. */
+  #probe(url: string, options?: ArchiveRequestOptions): Promise<ArchiveResponse | undefined> {
+    return this.#withRetries(async () => {
+      const response = await this.#requests.request(url, options).catch((error: unknown) => {
+        if (error instanceof TransientError || this.#requests.signal.aborted) throw error;
+      });
+      if (response) await this.#transfers.receive(response.body.dump(), () => true);
+      return response?.statusCode === 200 ? response : undefined;
     });
   }
 
   async #typeAfterRedirect(url: string): Promise<string | undefined> {
-    const response = await this.#requests.request(url).catch(() => undefined);
-    response?.body.on("error", () => undefined).destroy();
-    return response?.statusCode === 200 && response.url !== url ? mediaTypeOf(response) : undefined;
+    const response = await this.#probe(url);
+    return response !== undefined && response.url !== url ? mediaTypeOf(response) : undefined;
   }
 
   /** Fetches a document of at most `max` bytes. */
@@ -209,9 +226,12 @@ export class ArchiveClient {
   /** Sends a HEAD request and compares the entity tag, modification date and size with the stored ones. */
   async #isUnchanged(url: string, stored: Validator): Promise<boolean> {
     if (stored.etag === undefined && stored.modified === undefined) return false;
-    const response = await this.#get(url, { method: "HEAD" }).catch(() => undefined);
-    await response?.body.dump();
-    if (response === undefined) return false;
+    if (this.#hasHead === false) return false;
+    const response = await this.#probe(url, { method: "HEAD" }).catch(() => {
+      this.#hasHead ??= false;
+    });
+    if (!response) return false;
+    this.#hasHead = true;
     const { etag, modified, size } = validatorsOf(response);
     return (
       etag === stored.etag && modified === stored.modified && (size ?? stored.size) === stored.size

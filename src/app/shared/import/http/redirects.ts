@@ -20,6 +20,8 @@ const nameOf = (url: string): string | undefined =>
 
 const isBelow = (place: string, directory: string): boolean => place.startsWith(`${directory}/`);
 
+type FileResponse = Pick<ArchiveResponse, "requestedUrl" | "url" | "headers">;
+
 /** A request has ended at a page that is not what it asked for. */
 export class OtherPageError extends SourceError {}
 
@@ -34,7 +36,7 @@ export class Redirects {
   readonly #moved = new Map<string, string>();
   readonly #typeAt: (url: string) => Promise<string | undefined>;
 
-  /** `typeAt` requests a URL, and returns the media type if it is redirected to a success. */
+  /** `typeAt` requests a URL, and returns the media type if it is redirected to a success. It throws if the server does not say. */
   constructor(typeAt: (url: string) => Promise<string | undefined>) {
     this.#typeAt = typeAt;
   }
@@ -68,14 +70,29 @@ export class Redirects {
     this.#moved.set(placeOf(url), placeOf(final));
   }
 
-  /** Throws {@link OtherPageError} for a file that is redirected elsewhere, unless that may be the same file. */
-  async checkFile({ requestedUrl, url, headers }: ArchiveResponse): Promise<void> {
-    const type = mediaTypeOf({ headers });
-    const hasSameName = nameOf(requestedUrl) === nameOf(url);
-    const isDownload = hasSameName && /^application\/(?!.*(xml|json))/.test(type);
-    if (isDownload || this.#isInPlace(requestedUrl, url)) return;
-    const mayBeFile = !type.includes("html") || (/\.x?html?$/i.test(requestedUrl) && hasSameName);
-    if (!mayBeFile || (await this.#hasEveryPath(requestedUrl, type)))
+  /** Whether a file has come from another place, and is not plainly a mirror's copy. */
+  #isDoubtful({ requestedUrl, url, headers }: FileResponse): boolean {
+    const isBinary = /^application\/(?!.*(xml|json))/.test(mediaTypeOf({ headers }));
+    return (
+      !(isBinary && nameOf(requestedUrl) === nameOf(url)) && !this.#isInPlace(requestedUrl, url)
+    );
+  }
+
+  /** Returns the error for a file that is redirected to a web page with another name. It needs no request. */
+  faultOf(response: FileResponse): SourceError | undefined {
+    const { requestedUrl, url } = response;
+    const isSamePage = /\.x?html?$/i.test(requestedUrl) && nameOf(requestedUrl) === nameOf(url);
+    const isOther = mediaTypeOf(response).includes("html") && !isSamePage;
+    return isOther && this.#isDoubtful(response) ? otherPage(requestedUrl, url) : undefined;
+  }
+
+  /** Throws {@link OtherPageError} for a file that is redirected elsewhere, if any name would be. */
+  async confirmFile(response: FileResponse): Promise<void> {
+    const { requestedUrl, url } = response;
+    if (
+      this.#isDoubtful(response) &&
+      (await this.#hasEveryPath(requestedUrl, mediaTypeOf(response)))
+    )
       throw otherPage(requestedUrl, url);
   }
 }

@@ -90,13 +90,17 @@ const linesOf = (text: string): readonly string[] =>
     .split(/[\r\n]/)
     .map((line) => line.trim());
 
+/** What a file includes is relative to the directory of its name, so each link to it may include other files. */
+const identityOf = async (file: string): Promise<string> =>
+  `${await realpath(dirname(file))}\0${await realpath(file)}`;
+
 /** Returns the lines of a requirements file, and of those that it includes with `-r`. Each file counts once. */
 async function withIncluded(
   file: string,
   text: string,
   seen: Set<string>,
 ): Promise<readonly string[]> {
-  seen.add(await realpath(file).catch(() => file));
+  seen.add(await identityOf(file).catch(() => file));
   const parts: (readonly string[])[] = [];
   for (const line of linesOf(text)) {
     const name = includeOption.exec(line)?.slice(1).join("");
@@ -106,7 +110,7 @@ async function withIncluded(
       );
     const other = name && resolve(dirname(file), name);
     if (!other) parts.push([line]);
-    else if (!seen.has(await realpath(other)))
+    else if (!seen.has(await identityOf(other)))
       parts.push(await withIncluded(other, await readUserText(other), seen));
   }
   return parts.flat();

@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
 import { mkdir, rm } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { resolve } from "node:path";
 import { currentBandwidth } from "../../http/index.ts";
 import { run, transferHoursMax } from "../command.ts";
 import { withRetries } from "../retries.ts";
@@ -17,13 +17,18 @@ export const exitFilesVanished = 24;
 /** Exit codes of rsync for a connection that broke, fell silent or could not be made. */
 const connectionExitCodes: readonly (number | null)[] = [10, 12, 30, 35];
 
-const isRefusal = (errorOutput: string): boolean => /configured to refuse/.test(errorOutput);
+export const isRefusal = (errorOutput: string): boolean => /configured to refuse/.test(errorOutput);
 
-/** Which of its processes fails first decides the exit code. A daemon at its limit of connections is only busy. */
-const isTransient = (exitCode: number | null, errorOutput: string): boolean =>
+/**
+ * Which of its processes fails first decides the exit code. A daemon at its limit of connections is only busy. Files of
+ * the same name share one unfinished file, which the second then misses.
+ */
+export const isTransient = (exitCode: number | null, errorOutput: string): boolean =>
   !isRefusal(errorOutput) &&
   (connectionExitCodes.includes(exitCode) ||
-    /connection unexpectedly closed|Connection reset by peer|max connections \(/.test(errorOutput));
+    /connection unexpectedly closed|Connection reset by peer|max connections \(|no basis file/.test(
+      errorOutput,
+    ));
 
 /** Options for every connection: time out on a silent source, and keep its greeting out of the list of files. */
 export function connectionFlags(): readonly string[] {
@@ -34,7 +39,7 @@ export function connectionFlags(): readonly string[] {
 /** Maximum number of paths that a note lists. */
 const listedMax = 5;
 /** Maximum number of paths collected in one list. */
-const pathsMax = 100_000;
+export const pathsMax = 100_000;
 /** Maximum number of passes over a source whose files vanish during the transfer. They may only have been replaced. */
 const passesMax = 2;
 
@@ -103,42 +108,6 @@ export function listedFiles(
     input: paths.map((path) => `${prefix}./${path}\0`).join(""),
   };
 }
-
-/** Compares files with the source's by their content, and fetches those that differ. Returns whether any has changed. */
-export async function repair(
-  url: string,
-  directory: string,
-  paths: Iterable<string>,
-): Promise<boolean> {
-  const rest = Iterator.from(paths);
-  let isChanged = false;
-  const onLine = (line: string): void => {
-    isChanged ||= !line.startsWith(".");
-  };
-  for (let batch = nextBatch(rest); batch.length > 0; batch = nextBatch(rest)) {
-    const { args, input } = listedFiles(url, directory, batch);
-    const flags = [...connectionFlags(), "--times", "--out-format=%i", ...args];
-    const options = { input, onLine, isTransient, hoursMax: transferHoursMax };
-    const isAccepted = (how: string): Promise<boolean> =>
-      withRetries(() => run("rsync", [how, ...flags], options), {
-        hasProgressed: () => false,
-      }).then(
-        () => true,
-        (error: unknown) => (isRefusal(String(error)) ? false : rethrowWithAdvice(error)),
-      );
-    // Many public daemons refuse the first. The second also sends only the blocks that differ.
-    if ((await isAccepted("--checksum")) || (await isAccepted("--ignore-times"))) continue;
-    for (const path of batch) await rm(join(directory, path), { force: true });
-    isChanged = true;
-  }
-  return isChanged;
-}
-
-/** `take` would close the iterator. */
-const nextBatch = (paths: Iterator<string>): string[] =>
-  Iterator.from({ next: () => paths.next() })
-    .take(pathsMax)
-    .toArray();
 
 /** How rsync is run for a transfer. */
 interface Invocation {
@@ -289,7 +258,7 @@ export function reportPaths(
 }
 
 /** Rethrows an error, with advice if authentication failed. */
-function rethrowWithAdvice(error: unknown): never {
+export function rethrowWithAdvice(error: unknown): never {
   const message = error instanceof Error ? error.message : "";
   if (/auth failed/.test(message))
     throw new SourceError(
