@@ -29,6 +29,8 @@ export interface Scope {
 
 /** One honest writer: all that it has signed, and the state that it restores from its log. */
 export interface LocalState {
+  /** A small number that is as unique as the key. */
+  readonly id: number;
   readonly key: string;
   readonly author: Author;
   readonly actions: readonly Action[];
@@ -104,7 +106,8 @@ export class AgreementModel {
       assert(record.ok, "a writer can read its log");
       return record.value as PbftRecord;
     });
-    const local = { key, author, actions, state: restore(records, this.config).state };
+    const { state } = restore(records, this.config);
+    const local = { id: this.#locals.size, key, author, actions, state };
     this.#locals.set(key, local);
     return local;
   }

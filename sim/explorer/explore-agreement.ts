@@ -27,12 +27,33 @@ export interface Exploration {
 
 type GlobalState = readonly LocalState[];
 
+/** The votes on which a result depends. `name` tells selections apart. */
+interface Selection {
+  readonly name: string;
+  readonly includes: (action: Action) => boolean;
+}
+
+const ofPhase = (name: Action["type"]): Selection => ({
+  name,
+  includes: ({ type }) => type === name,
+});
+
+/** The votes that can justify a proposal in a round. */
+const before = (round: number): Selection => ({
+  name: `before ${round}`,
+  includes: ({ type, vote }) =>
+    type === "round-change" ? vote.round <= round : type === "prepare" && vote.round < round,
+});
+
+/** A host, too, verifies each message only once. */
+const verdicts = new WeakMap<object, boolean>();
+
 const nothing: Received = {
   proposals: [],
   prepares: [],
   commits: [],
   roundChanges: [],
-  check: (_sender, _message, verify) => verify(),
+  check: (_sender, message, verify) => verdicts.getOrInsertComputed(message, verify),
 };
 
 /** One state in this many is also checked for progress. */
@@ -51,6 +72,10 @@ class Explorer {
   readonly #model: AgreementModel;
   /** A question, with the votes on which its result depends → that result. */
   readonly #results = new Map<string, unknown>();
+  /** What follows from one writer's state and a cause alone. Many global states share it. */
+  readonly #byLocal = new Map<LocalState, Map<unknown, unknown>>();
+  /** A list of votes → a small number. */
+  readonly #voteIds = new Map<string, number>();
 
   constructor(model: AgreementModel) {
     this.#model = model;
@@ -59,7 +84,7 @@ class Explorer {
   run(): Exploration {
     const model = this.#model;
     const queue: GlobalState[] = [model.honest.map((author) => model.local(author, []))];
-    const keyOf = (global: GlobalState): string => global.map(({ key }) => key).join("; ");
+    const keyOf = (global: GlobalState): string => global.map(({ id }) => id).join();
     const seen = new Set(queue.map(keyOf));
     let decided = 0;
     for (const [i, global] of queue.entries()) {
@@ -67,7 +92,11 @@ class Explorer {
       decided += Math.min(1, headers.length);
       const failure = this.#violation(global, headers, i % progressEvery === 0);
       if (failure !== undefined)
-        return { states: i, decided, failure: `${failure}: ${keyOf(global)}` };
+        return {
+          states: i,
+          decided,
+          failure: `${failure}: ${global.map(({ key }) => key).join("; ")}`,
+        };
       for (const next of this.#successors(global))
         if (seen.size < seen.add(keyOf(next)).size) queue.push(next);
     }
@@ -87,53 +116,68 @@ class Explorer {
     return isOther ? "the honest writers decide another header" : undefined;
   }
 
-  /** Computes a result once for all states that have the same votes of the given phases. */
+  #perLocal<T>(local: LocalState, cause: unknown, compute: () => T): T {
+    const results = this.#byLocal.getOrInsertComputed(local, () => new Map());
+    return results.getOrInsertComputed(cause, compute) as T;
+  }
+
+  #after(local: LocalState, action: Action): LocalState {
+    return this.#perLocal(local, action, () =>
+      this.#model.local(local.author, [...local.actions, action]),
+    );
+  }
+
+  /** Computes a result once for all states that have the same selected votes. */
   #once<T>(
     question: string,
-    { global, phases }: { global: GlobalState; phases: readonly Action["type"][] },
+    { global, votes }: { global: GlobalState; votes: Selection },
     compute: (adversary: Adversary) => T,
   ): T {
-    const sent = global.flatMap(({ actions }) =>
-      actions.filter(({ type }) => phases.includes(type)),
-    );
-    const key = `${question} ${sent.map(({ vote }) => vote.author + describeVote(vote)).join()}`;
-    if (!this.#results.has(key)) this.#results.set(key, compute(new Adversary(this.#model, sent)));
-    return this.#results.get(key) as T;
+    const idOf = (local: LocalState): number =>
+      this.#perLocal(local, votes.name, () => {
+        const text = local.actions.filter(votes.includes).map(({ vote }) => describeVote(vote));
+        return this.#voteIds.getOrInsert(text.join(), this.#voteIds.size);
+      });
+    return this.#results.getOrInsertComputed(`${question} ${global.map(idOf).join()}`, () => {
+      const sent = global.flatMap(({ actions }) => actions.filter(votes.includes));
+      return compute(new Adversary(this.#model, sent));
+    }) as T;
   }
 
   #decidable(global: GlobalState): readonly Header[] {
     const model = this.#model;
-    const { author } = defined(global[0], "a writer is honest");
-    const { state } = model.local(author, []);
-    return this.#once("decide", { global, phases: ["commit"] }, (adversary) =>
-      model.values.flat().filter((header) =>
+    return this.#once("decide", { global, votes: ofPhase("commit") }, (adversary) => {
+      const { author } = defined(global[0], "a writer is honest");
+      const { state } = model.local(author, []);
+      return model.values.flat().filter((header) =>
         model.rounds.some((round) => {
           const commits = adversary.ballots("commit", round, header);
           const proposals = [{ header } as Proposal];
           return decide(state, { ...nothing, commits, proposals }, model.contextOf(author));
         }),
-      ),
-    );
+      );
+    });
   }
 
   *#successors(global: GlobalState): Generator<GlobalState> {
     const model = this.#model;
     for (const [i, local] of global.entries()) {
-      const { author, state, actions } = local;
-      const later = model.rounds.slice(state.round + 1);
-      for (const action of [
-        ...later.map((round) => changeRound(state, round, model.contextOf(author))),
-        ...(state.prepare === undefined
-          ? this.#prepares(local, global)
-          : this.#commits(local, global)),
-      ])
-        yield global.with(i, model.local(author, [...actions, action]));
+      const { author, state } = local;
+      const roundChanges = this.#perLocal(local, "later rounds", () =>
+        model.rounds
+          .slice(state.round + 1)
+          .map((round) => changeRound(state, round, model.contextOf(author))),
+      );
+      const votes =
+        state.prepare === undefined ? this.#prepares(local, global) : this.#commits(local, global);
+      for (const action of [...roundChanges, ...votes])
+        yield global.with(i, this.#after(local, action));
     }
   }
 
-  #commits({ author, state, key }: LocalState, global: GlobalState): readonly Action[] {
+  #commits({ id, author, state }: LocalState, global: GlobalState): readonly Action[] {
     const { header } = defined(state.prepare, "it has accepted a proposal").proposal;
-    return this.#once(`commit ${key}`, { global, phases: ["prepare"] }, (adversary) => {
+    return this.#once(`commit ${id}`, { global, votes: ofPhase("prepare") }, (adversary) => {
       const received = { ...nothing, prepares: adversary.ballots("prepare", state.round, header) };
       return [commit(state, received, this.#model.contextOf(author)) ?? []].flat();
     });
@@ -141,7 +185,6 @@ class Explorer {
 
   #prepares(local: LocalState, global: GlobalState): readonly Action[] {
     const { author, state } = local;
-    const context = this.#model.contextOf(author);
     const leader = leaderOf(state.last, state.round);
     if (leader === author) return this.#ownProposals(local, global);
     const proposals = this.#model.isByzantine(leader)
@@ -151,18 +194,13 @@ class Explorer {
             action.type === "prepare" && action.vote.author === leader ? action.proposal : [],
           ),
         );
-    return proposals.flatMap((proposal) => {
-      const valid = validProposal(state, { ...nothing, proposals: [proposal] }, context);
-      return valid === undefined ? [] : prepare(state, valid, context);
-    });
-  }
-
-  /** The votes that can justify a proposal in a round. */
-  #before(global: GlobalState, round: number): { global: GlobalState; phases: Action["type"][] } {
-    const isEarlier = ({ type, vote }: Action): boolean =>
-      vote.round < round + (type === "round-change" ? 1 : 0);
-    const earlier = global.map((local) => ({ ...local, actions: local.actions.filter(isEarlier) }));
-    return { global: earlier, phases: ["round-change", "prepare"] };
+    return proposals.flatMap((proposal) =>
+      this.#perLocal(local, proposal, () => {
+        const context = this.#model.contextOf(author);
+        const valid = validProposal(state, { ...nothing, proposals: [proposal] }, context);
+        return valid === undefined ? [] : prepare(state, valid, context);
+      }),
+    );
   }
 
   /** For each header, a proposal of the Byzantine leader that passes, if there is one. */
@@ -171,7 +209,7 @@ class Explorer {
     const context = this.#model.contextOf(author);
     const isAccepted = (proposal: Proposal): boolean =>
       validProposal(state, { ...nothing, proposals: [proposal] }, context) !== undefined;
-    return this.#once(`forge ${round}`, this.#before(global, round), (adversary) =>
+    return this.#once(`forge ${round}`, { global, votes: before(round) }, (adversary) =>
       this.#model.values.flat().flatMap((header) => {
         for (const proposal of adversary.proposals(leaderOf(last, round), round, header))
           if (isAccepted(proposal)) return proposal;
@@ -182,18 +220,22 @@ class Explorer {
 
   /** The proposals of an honest leader, one for each header that some set of round changes makes it choose. */
   #ownProposals({ author, state }: LocalState, global: GlobalState): readonly Action[] {
-    const context = this.#model.contextOf(author);
-    const fresh = this.#model.value(state.round, 0);
-    return this.#once(`propose ${state.round}`, this.#before(global, state.round), (adversary) => {
-      const actions = new Map<string, Action>();
-      for (const roundChanges of adversary.roundChanges(state.round)) {
-        const justification = justify(state, { ...nothing, roundChanges }, context);
-        const header = justification?.prepared?.header ?? fresh;
-        if (justification !== undefined && !actions.has(header.digest))
-          actions.set(header.digest, propose(state, header, justification, context));
-      }
-      return [...actions.values()];
-    });
+    return this.#once(
+      `propose ${state.round}`,
+      { global, votes: before(state.round) },
+      (adversary) => {
+        const context = this.#model.contextOf(author);
+        const fresh = this.#model.value(state.round, 0);
+        const actions = new Map<string, Action>();
+        for (const roundChanges of adversary.roundChanges(state.round)) {
+          const justification = justify(state, { ...nothing, roundChanges }, context);
+          const header = justification?.prepared?.header ?? fresh;
+          if (justification !== undefined && !actions.has(header.digest))
+            actions.set(header.digest, propose(state, header, justification, context));
+        }
+        return [...actions.values()];
+      },
+    );
   }
 
   /** Lets the honest writers alone run a later round with an honest leader. Returns what they decide. */
