@@ -91,10 +91,10 @@ describe("an import whose local files are damaged", () => {
       ["/dists/s/Release.gpg", "signature"],
       ...names.map((name) => [`/dists/s/${name}`, index] as const),
     ]);
-    let lost = "";
+    let [lost, status] = ["", 404];
     const url = await serveFor(t, (request, response) => {
       const text = request.url === lost ? undefined : files.get(request.url ?? "");
-      response.writeHead(text ? 200 : 404).end(text);
+      response.writeHead(request.url === lost ? status : text ? 200 : 404).end(text);
     });
     let caches = 0;
     const run = (...flags: string[]) =>
@@ -109,6 +109,9 @@ describe("an import whose local files are damaged", () => {
         at(`apt-${caches++}`),
         ...flags,
       );
+    [lost, status] = [`/dists/s/${names[1]}`, 403];
+    assert.match((await run()).stderr, /lacks it, or refuses it/);
+    [lost, status] = ["", 404];
     assert.equal((await run()).code, 0);
     for (lost of ["/dists/s/Release.gpg", `/dists/s/${names[1]}`])
       assert.match((await run()).stderr, /the source has lost .* --no-strict/);
@@ -222,6 +225,16 @@ describe("an import whose local files are damaged", () => {
       ["publish DIR idle --max-delete 1% --delete", undefined],
     ] as const)
       assert.equal(await warningOf(args), warning);
+  });
+
+  test("a dry run tells that the limit on deletions would refuse the update", async () => {
+    for (let i = 0; i < 100; i++) await put(at(`limited/${i < 57 ? "gone" : "kept"}/${i}`), "x");
+    const args = ["import", "dir", at("limited"), "limited"];
+    await net().must(...args);
+    rmSync(at("limited/gone"), { recursive: true });
+    const { code, stderr } = await net().run(...args, "--dry-run");
+    assert.deepEqual([code, /this fails: .*--max-delete 57%/.test(stderr)], [0, true]);
+    await net().must(...args, "--max-delete", "57%");
   });
 
   test("counts a lost file of --exclude-from as a failure", async () => {

@@ -24,7 +24,7 @@ export function refuseMassDeletion(
 ): void {
   if (!(share >= 0 && share <= 1))
     throw new CodedError("USAGE", `maxDelete is a share from 0 to 1, not ${share}`);
-  if (deleted <= deletionsAlwaysAllowed || deleted <= share * total) return;
+  if (deleted <= deletionsAlwaysAllowed || deleted / total <= share) return;
   throw new CodedError(
     "TOO_MANY_DELETIONS",
     `${deleted} of ${total} files of ${where} would be deleted, more than ${Math.round(share * 100)} %; nothing was changed. If this is intended: --max-delete ${Math.ceil((100 * deleted) / total)}%`,

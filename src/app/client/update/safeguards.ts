@@ -1,6 +1,6 @@
 // What an update must pass before it is sent.
 
-import { CodedError } from "../../../core/base/index.ts";
+import { CodedError, hasCode, messageOf } from "../../../core/base/index.ts";
 import {
   isSealedTreeName,
   isTreeName,
@@ -31,6 +31,19 @@ export async function checkDeletions(
   refuseEmptyDirectory(tree, changes, options);
   const total = await changes.countFiles(filesNeededToDelete(deleted, share));
   refuseMassDeletion(deleted, { total, where: JSON.stringify(tree), share });
+}
+
+/** For a dry run: tells what {@link checkDeletions} would refuse. */
+export async function warnOfDeletions(
+  plan: StreamedPlan,
+  changes: LocalChanges,
+  options: DeletionLimits & Pick<Remote, "warn">,
+): Promise<void> {
+  if (plan.total === 0) return;
+  await checkDeletions(plan, changes, options).catch((error: unknown) => {
+    if (!hasCode(error, "TOO_MANY_DELETIONS")) throw error;
+    options.warn(`warning: without --dry-run, this fails: ${messageOf(error)}`);
+  });
 }
 
 function refuseEmptyDirectory(

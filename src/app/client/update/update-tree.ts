@@ -31,6 +31,7 @@ import {
   checkEmbargoAllowed,
   type DeletionLimits,
   foreignKeyHandler,
+  warnOfDeletions,
   warnOfWaitingRelease,
 } from "./safeguards.ts";
 
@@ -151,7 +152,10 @@ async function attemptUpdate(
       });
     if (options.embargo !== undefined) await refuseTakenDownRelease(plan.changes(), run);
     else if (plan.total > 0) await warnOfWaitingRelease(run, head);
-    if (options.dryRun === true) return await preview(plan, run, options);
+    if (options.dryRun === true) {
+      await warnOfDeletions(plan, changes, { ...options, warn: run.warn });
+      return await preview(plan, run, options);
+    }
     if (plan.total === 0) return { kind: "unchanged", plan, head };
     await checkDeletions(plan, changes, options);
     return await send(plan, run, options);

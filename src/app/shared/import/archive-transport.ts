@@ -1,5 +1,5 @@
 import { pipeline, type Transform } from "node:stream";
-import { Agent, type Dispatcher, errors, ProxyAgent, request } from "undici";
+import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
 import { authorityAdvice } from "../../../io/dial/index.ts";
 import { currentBandwidth, transferClock } from "../http/index.ts";
 import { decoderFor } from "./content-coding.ts";
@@ -15,9 +15,8 @@ const redirectsMax = 5;
 /** Concurrent requests to one archive, to limit the load on it. */
 export const concurrentRequestsMax = 6;
 
-/** Error codes of transient failures. A closed connection is one of them. */
-const transientCodes =
-  /^(ECONN|EPIPE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|ENETDOWN|ENETUNREACH|EHOSTDOWN|EHOSTUNREACH|HPE_|UND_ERR_(SOCKET|RES_CONTENT_LENGTH|\w*TIMEOUT|ABORTED))/;
+/** Error codes of the failures of a request that a retry cannot overcome: certificates, TLS versions, and invalid URLs. */
+const permanentCodes = /CERT|UNABLE_TO_|^ERR_SSL_(WRONG|UNSUPPORTED|TLSV)|INVALID_/;
 /** Those from 520 on are how a CDN reports that it cannot reach its origin. */
 const transientStatuses: readonly number[] = [
   408, 425, 429, 500, 502, 503, 504, 520, 521, 522, 523, 524,
@@ -126,6 +125,7 @@ export class ArchiveTransport {
             ...options,
             ...proxyOptions(proxy),
             ...http1Only,
+            connectTimeout: idleTimeoutMs,
             requestTls: connectionOptions("https:"),
             // With these, the client would speak TLS to a SOCKS proxy too.
             ...(/^https:/i.test(proxy) && { proxyTls: connectionOptions("https:") }),
@@ -179,7 +179,7 @@ function toSourceError(url: string, error: unknown, { isInBody = false } = {}): 
       `${url}: the proxy requires a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
     );
   const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
-  return isInBody || transientCodes.test(code) || error instanceof errors.HTTPParserError
+  return isInBody || !permanentCodes.test(code)
     ? new TransientError(detail)
     : new SourceError(detail + authorityAdvice(code));
 }

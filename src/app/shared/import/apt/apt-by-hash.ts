@@ -43,7 +43,8 @@ export async function keepEarlierIndices(
     ...(removed.length === 0 ? [] : [{ atMs: now, paths: removed }]),
     ...last.earlier,
   ]
-    .filter(({ atMs }) => now - atMs < retentionMs)
+    // Only the oldest version expires in one import. All at once might be most of a small tree, which an update refuses.
+    .filter(({ atMs }, i, all) => now - atMs < retentionMs || i < all.length - 1)
     .slice(0, versionsMax);
   for (const path of earlier.flatMap(({ paths }) => paths)) {
     // The source may no longer have it.

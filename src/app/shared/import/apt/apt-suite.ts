@@ -111,7 +111,7 @@ export class Suite {
         group,
         release?.isByHash === true ? byHash : undefined,
       );
-      if (fetched.length === 0) this.#reportMissing(group, release && skipped);
+      if (fetched.length === 0) await this.#reportMissing(group, release && skipped);
       if (await this.#collectPackages(fetched)) count++;
     }
     if (count === 0)
@@ -169,6 +169,10 @@ export class Suite {
       // Some tools list the Release file in itself, with the hash of a half-written version.
       if (releaseNames.some((name) => name === index.name)) return false;
       if (!isSelected(index, this.#context)) return false;
+      // The packages are found through their indices, whether or not those are published.
+      const isNeeded = packageIndexKind(index.name) !== undefined;
+      if (!isNeeded && this.#context.progress.filter?.excludes(this.#dist + index.name, false))
+        return false;
       const exclusion = excludedIndices.find(({ names }) => names.test(index.name));
       if (exclusion !== undefined) addSkipped(skipped, index.name, exclusion.reason);
       return exclusion === undefined;
@@ -225,16 +229,19 @@ export class Suite {
   }
 
   /** Reports an index of which no variant exists. Archives need not store an empty one. Only a Release file has `skipped`. */
-  #reportMissing(group: IndexVariants, skipped: SkippedIndices | undefined): void {
-    const { components, architectures, progress } = this.#context;
+  async #reportMissing(group: IndexVariants, skipped: SkippedIndices | undefined): Promise<void> {
+    const { components, architectures, progress, web, url } = this.#context;
     const [{ name }] = group;
     if (group.some((index) => index.expected.size === 0)) return;
     const reason = skipped
       ? "the Release file names it, but it does not exist"
       : "it does not exist";
-    const isWanted =
-      packageIndexKind(name) !== undefined && components.length + architectures.length > 0;
-    if (skipped && isWanted) return progress.onOmitted?.(this.#dist + name, reason);
+    if (skipped && packageIndexKind(name) !== undefined) {
+      if (components.length + architectures.length > 0)
+        return progress.onOmitted?.(this.#dist + name, reason);
+      if (await web.hasRefusedFile(urlBelow(url, `${this.#dist}Release`)))
+        return progress.onOmitted?.(this.#dist + name, "the server lacks it, or refuses it");
+    }
     // Release files also list indices that an archive never had, such as those of ports.
     if (skipped) addSkipped(skipped, name, reason);
     for (const index of group)

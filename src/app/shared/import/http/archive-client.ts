@@ -32,7 +32,7 @@ import {
 import { OtherBytesError, SourceError, TransientError } from "../source-error.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging } from "../staging.ts";
-import { mediaTypeOf, Redirects } from "./redirects.ts";
+import { absentNameBeside, mediaTypeOf, Redirects } from "./redirects.ts";
 
 export { DirectoryError, type ExpectedContent };
 
@@ -151,20 +151,20 @@ export class ArchiveClient {
     });
   }
 
-  /** The gate for requests without a body. Returns `undefined` if the server refuses, and throws if it stays busy. */
+  /** The gate for requests without a body. Returns `undefined` after a permanent error, and throws if it stays busy. */
   #probe(url: string, options?: ArchiveRequestOptions): Promise<ArchiveResponse | undefined> {
     return this.#withRetries(async () => {
       const response = await this.#requests.request(url, options).catch((error: unknown) => {
         if (error instanceof TransientError || this.#requests.signal.aborted) throw error;
       });
       if (response) await this.#transfers.receive(response.body.dump(), () => true);
-      return response?.statusCode === 200 ? response : undefined;
+      return response ?? undefined;
     });
   }
 
   async #typeAfterRedirect(url: string): Promise<string | undefined> {
     const response = await this.#probe(url);
-    return response !== undefined && response.url !== url ? mediaTypeOf(response) : undefined;
+    return response?.statusCode === 200 && response.url !== url ? mediaTypeOf(response) : undefined;
   }
 
   /** Fetches a document of at most `max` bytes. */
@@ -229,8 +229,9 @@ export class ArchiveClient {
     if (this.#hasHead === false) return false;
     const response = await this.#probe(url, { method: "HEAD" }).catch(() => {
       this.#hasHead ??= false;
+      return undefined;
     });
-    if (!response) return false;
+    if (response?.statusCode !== 200) return false;
     this.#hasHead = true;
     const { etag, modified, size } = validatorsOf(response);
     return (
@@ -274,6 +275,13 @@ export class ArchiveClient {
       this.#progress.onNote?.(`${url}: HTTP 403; such files count as missing`);
     this.#hasReportedForbidden = true;
     return true;
+  }
+
+  /** Whether a file has counted as missing after a 403, although the server responds with 404 for missing ones beside `url`. */
+  async hasRefusedFile(url: string): Promise<boolean> {
+    if (!this.#hasReportedForbidden) return false;
+    const response = await this.#probe(absentNameBeside(url));
+    return response?.statusCode === 404;
   }
 
   /** Returns the SHA-256 of the resource. Stops reading soon after `max` bytes. */

@@ -20,6 +20,10 @@ const nameOf = (url: string): string | undefined =>
 
 const isBelow = (place: string, directory: string): boolean => place.startsWith(`${directory}/`);
 
+/** Returns a URL in the same directory that cannot exist. */
+export const absentNameBeside = (url: string): string =>
+  new URL(`smalti-absent-${randomUUID()}`, url).href;
+
 type FileResponse = Pick<ArchiveResponse, "requestedUrl" | "url" | "headers">;
 
 /** A request has ended at a page that is not what it asked for. */
@@ -43,7 +47,7 @@ export class Redirects {
 
   /** Whether the server responds alike for a name beside `url` that cannot exist. */
   async #hasEveryPath(url: string, type: string): Promise<boolean> {
-    return (await this.#typeAt(new URL(`smalti-absent-${randomUUID()}`, url).href)) === type;
+    return (await this.#typeAt(absentNameBeside(url))) === type;
   }
 
   #isInPlace(url: string, final: string): boolean {
