@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { committeeChecks, epochChecks, registerChecks } from "../../sim/index.ts";
 import { messageKinds } from "../../src/core/mirror/index.ts";
-import { isLong } from "../support/scope.ts";
+import { tier } from "../support/scope.ts";
 import { committeeFaults, epochFaults } from "./faults/faults.ts";
 import { inputs, withFault, writers } from "./faults/plant.ts";
 import { registerFaults } from "./faults/register-faults.ts";
@@ -48,7 +48,7 @@ test("checks use the product only to decode, and for constants", () => {
 });
 
 for (const [name, run] of Object.entries(seeds).filter(([name]) => name !== "fork bomb"))
-  test(`the seed "${name}" passes without a fault`, async () => {
+  test(`the seed "${name}" passes without a fault`, tier("long"), async () => {
     assert.equal(await run(), undefined);
   });
 
@@ -57,16 +57,20 @@ for (const [kind, table, usual] of [
   ["epochs", epochFaults, "absence"],
   ["registers", registerFaults, "registers"],
 ] as const)
-  for (const [check, faults] of Object.entries(table))
-    for (const [says, plant, { [kind]: name = usual } = {}] of faults)
-      test(`${check} fails the seed "${name}" if ${says}`, async () => {
-        const failure = await withFault(plant, seeds[name]);
-        assert.equal(failure?.split(" ")[0], check, failure);
-      });
+  for (const [row, [check, faults]] of Object.entries(table).entries())
+    for (const [i, [says, plant, { [kind]: name = usual } = {}]] of faults.entries())
+      test(
+        `${check} fails the seed "${name}" if ${says}`,
+        tier(i === 0 && row % 3 === 0 ? "ci" : "long"),
+        async () => {
+          const failure = await withFault(plant, seeds[name]);
+          assert.equal(failure?.split(" ")[0], check, failure);
+        },
+      );
 
 // A wait that ends without a verdict hides a halt, so the halt begins in every phase, up to the very last message.
 for (const name of ["bulky", "absence"] as const)
-  test(`the seed "${name}" fails whenever its network stops ordering`, async () => {
+  test(`the seed "${name}" fails whenever its network stops ordering`, tier("long"), async () => {
     let count = 0;
     const haltingAt = (first: number): Promise<string | undefined> => {
       count = 0;
@@ -80,7 +84,7 @@ for (const name of ["bulky", "absence"] as const)
       return withFault(plant, seeds[name]);
     };
     assert.equal(await haltingAt(Infinity), undefined);
-    const [total, steps] = [count, isLong ? 24 : 3];
+    const [total, steps] = [count, 24];
     for (let step = 1; step <= steps; step++) {
       const first = Math.ceil((total * step) / steps);
       assert.notEqual(await haltingAt(first), undefined, `from message ${first} of ${total}`);

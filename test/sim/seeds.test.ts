@@ -61,13 +61,17 @@ function reportOf({ seed, options, plan, failure }: SeedResult): string {
   return `${plan}\n${failure}\nrepeat it with: ${commandOf({ seed }, options)}`;
 }
 
-for (const [half, when] of [tier("ci"), tier("long")].entries())
-  test(`seeds that failed in the past pass, half ${half + 1}`, when, async () => {
-    const jobs = corpus.filter((_, i) => i % 2 === half);
-    const { failures, seeds } = await campaign({ jobs: jobs.values() });
-    assert.equal(seeds, jobs.length);
-    assert.deepEqual(failures.map(reportOf), []);
-  });
+for (const quarter of [0, 1, 2, 3])
+  test(
+    `seeds that failed in the past pass, quarter ${quarter + 1}`,
+    tier(quarter === 0 ? "ci" : "long"),
+    async () => {
+      const jobs = corpus.filter((_, i) => i % 4 === quarter);
+      const { failures, seeds } = await campaign({ jobs: jobs.values() });
+      assert.equal(seeds, jobs.length);
+      assert.deepEqual(failures.map(reportOf), []);
+    },
+  );
 
 test(`${count} seeds from ${first}: the network recovers`, tier("long"), async (t) => {
   const sums = { messages: 0, heights: 0, realCrypto: 0 };

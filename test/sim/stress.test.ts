@@ -27,7 +27,7 @@ test("a writer that runs a script also lies as a source", tier("ci"), async () =
 const openFaults = { "fork bomb": 20080, "filled blocks": 20055, "slow uplink": 20226 };
 
 for (const [fault, seed] of Object.entries(openFaults))
-  test(`a seed finds an open fault of the DAG: ${fault}`, tier("ci"), async () => {
+  test(`a seed finds an open fault of the DAG: ${fault}`, tier("long"), async () => {
     const { failure, expected } = await runPlan(planOf(seed, { stress: true }));
     assert.deepEqual([failure, expected?.fault], [undefined, fault]);
   });

@@ -29,6 +29,10 @@ export function tier(name: Tier): { readonly skip?: string } {
   return isIncluded ? {} : { skip: `tier ${name}` };
 }
 
+/** The tier of a test that is repeated for several sizes of committee. Its cost grows with their square. */
+export const tierFor = (writers: number): ReturnType<typeof tier> =>
+  tier(writers > 4 ? "long" : "ci");
+
 /** Returns the cases that this part of a long run takes. `SMALTI_SLICES=0,3/16` selects two slices of 16. */
 export function shareOf<T>(cases: readonly T[]): readonly T[] {
   const [slices = "0", count = "1"] = process.env["SMALTI_SLICES"]?.split("/") ?? [];

@@ -35,7 +35,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "a writer lost its disk, and another one stops while all is quiet",
-    tier: "ci",
     consensus: "dag",
     steps: ["publish", "start it again", "lose a disk", "stop a writer", "publish"],
   },
@@ -96,7 +95,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "a writer sends wrong parts, and misstates where a file has changed",
-    tier: "ci",
     consensus: "dag",
     lie: "corrupt",
     steps: ["every host has an update soon", "a large file grows a little"],
@@ -299,7 +297,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "a bucket is not mounted while somebody reads a file that is only there",
-    tier: "ci",
     consensus: "dag",
     steps: ["move a host's content to a bucket", { name: "the bucket is away", seed: 0 }],
   },
@@ -374,7 +371,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "a threshold key and a message log outlive resets of the time",
-    tier: "ci",
     consensus: "dag",
     steps: [
       "the writers make a key",
@@ -388,7 +384,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "an embargo and a threshold key outlive an upgrade of the protocol",
-    tier: "ci",
     consensus: "dag",
     protocol: 1,
     steps: [
@@ -465,7 +460,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "each of many expensive requests of one client gets its response",
-    tier: "ci",
     consensus: "dag",
     steps: ["publish", "one client sends many expensive requests"],
   },
@@ -716,7 +710,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "a split loses a threshold key",
-    tier: "ci",
     consensus: "dag",
     steps: ["publish", "the writers make a key", "split the network"],
   },
@@ -761,7 +754,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "two readers follow each other while the only writer is away",
-    tier: "ci",
     consensus: "dag",
     writers: 1,
     readers: 2,
@@ -769,7 +761,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "a source trickles hops and commits to hosts that return",
-    tier: "ci",
     consensus: "dag",
     lie: "sources",
     steps: [
@@ -793,7 +784,6 @@ const stories: readonly Story[] = [
   },
   {
     says: "hosts stop inside epoch changes, and as they catch up",
-    tier: "ci",
     consensus: "dag",
     steps: [
       "a host stops inside an epoch change",
@@ -804,19 +794,16 @@ const stories: readonly Story[] = [
   },
   {
     says: "two refoundings with one epoch number do not mix",
-    tier: "ci",
     consensus: "pbft",
     steps: ["publish", "set a register", "refound with two rival documents", "publish"],
   },
   {
     says: "a committee that was declared lost returns",
-    tier: "ci",
     consensus: "pbft",
     steps: ["publish", "set a register", "refound while the committee lives", "publish"],
   },
   {
     says: "a failed split has a way back",
-    tier: "ci",
     consensus: "dag",
     steps: ["publish", "set a register", "a split fails, and the network is refounded", "publish"],
   },

@@ -1,4 +1,4 @@
-// Tier: ci
+// Tier: long
 // A recording freezes only the code that it runs. This test finds execution code that no recording in test/frozen runs.
 import assert from "node:assert/strict";
 import { before, describe, test } from "node:test";

@@ -1,4 +1,4 @@
-// Tier: ci
+// Tier: long
 // The recordings in test/frozen must notice a rule that applies in the wrong protocol version. The recordings that are
 // named after a rule detect it.
 import assert from "node:assert/strict";

@@ -6,6 +6,7 @@ import { limits } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { pbft } from "../../../src/core/pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
+import { tierFor } from "../../support/scope.ts";
 
 /** About ten slices of execution, without an effect. */
 const costly = segmentOf(200, Array(limits.protocolMessagesMax).fill(Buffer.of(0)));
@@ -19,32 +20,37 @@ async function start(n: number, sliceMs: number, seed: number): Promise<Conforma
 }
 
 for (const n of [4, 7])
-  test(`writers that fill every height, and report no lag, starve none of ${n}`, async () => {
-    for (const sliceMs of [5, 30, 60]) {
-      const net = await start(n, sliceMs, sliceMs);
-      const f = Math.floor((n - 1) / 3);
-      const [faulty, honest] = [net.writers.slice(0, f), net.writers.slice(f)];
-      for (const writer of faulty) {
-        writer.sliceMs = 0;
-        for (let i = 0; i < 1000; i++) writer.push({ type: "submit", ticket: 0, segment: costly });
-      }
-      for (let ticket = 1; ticket <= 3; ticket++) {
-        for (const writer of honest) writer.submit(ticket, `${ticket}`);
-        // The longest backlog is 16 384 messages, and a few heights more.
-        await net.run(3000 + 250 * sliceMs);
-        for (const { accepted } of honest) {
-          const tickets = accepted.flatMap(({ payloads }) =>
-            payloads.flatMap((one) => one.tickets),
-          );
-          assert.ok(
-            tickets.includes(ticket),
-            `${sliceMs} ms for a slice: ${ticket} is not ordered`,
-          );
+  test(
+    `writers that fill every height, and report no lag, starve none of ${n}`,
+    tierFor(n),
+    async () => {
+      for (const sliceMs of [5, 30, 60]) {
+        const net = await start(n, sliceMs, sliceMs);
+        const f = Math.floor((n - 1) / 3);
+        const [faulty, honest] = [net.writers.slice(0, f), net.writers.slice(f)];
+        for (const writer of faulty) {
+          writer.sliceMs = 0;
+          for (let i = 0; i < 1000; i++)
+            writer.push({ type: "submit", ticket: 0, segment: costly });
         }
+        for (let ticket = 1; ticket <= 3; ticket++) {
+          for (const writer of honest) writer.submit(ticket, `${ticket}`);
+          // The longest backlog is 16 384 messages, and a few heights more.
+          await net.run(3000 + 250 * sliceMs);
+          for (const { accepted } of honest) {
+            const tickets = accepted.flatMap(({ payloads }) =>
+              payloads.flatMap((one) => one.tickets),
+            );
+            assert.ok(
+              tickets.includes(ticket),
+              `${sliceMs} ms for a slice: ${ticket} is not ordered`,
+            );
+          }
+        }
+        assert.deepEqual(net.failed, []);
       }
-      assert.deepEqual(net.failed, []);
-    }
-  });
+    },
+  );
 
 test("submissions that follow each other share a batch, while earlier ones wait for execution", async () => {
   const net = await start(1, 100, 1);
@@ -62,14 +68,18 @@ test("submissions that follow each other share a batch, while earlier ones wait 
 });
 
 for (const n of [4, 7])
-  test(`the slowest of ${n} writers keeps up, although the faulty ones make a quorum without it`, async () => {
-    const net = await start(n, 0, 1);
-    const slow = net.writers.at(-1) ?? assert.fail();
-    // That is 0.4 ms for each message.
-    slow.sliceMs = 40;
-    for (const writer of net.writers.slice(0, Math.floor((n - 1) / 3)))
-      for (let i = 0; i < 1000; i++) writer.push({ type: "submit", ticket: 0, segment: costly });
-    await net.run(20_000);
-    assert.ok(slow.accepted.length > 15);
-    assert.ok((slow.host?.vitals.backlog ?? Number.NaN) <= 3);
-  });
+  test(
+    `the slowest of ${n} writers keeps up, although the faulty ones make a quorum without it`,
+    tierFor(n),
+    async () => {
+      const net = await start(n, 0, 1);
+      const slow = net.writers.at(-1) ?? assert.fail();
+      // That is 0.4 ms for each message.
+      slow.sliceMs = 40;
+      for (const writer of net.writers.slice(0, Math.floor((n - 1) / 3)))
+        for (let i = 0; i < 1000; i++) writer.push({ type: "submit", ticket: 0, segment: costly });
+      await net.run(20_000);
+      assert.ok(slow.accepted.length > 15);
+      assert.ok((slow.host?.vitals.backlog ?? Number.NaN) <= 3);
+    },
+  );

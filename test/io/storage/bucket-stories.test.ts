@@ -275,7 +275,7 @@ function ignoreBucket(error: unknown): undefined {
 }
 
 describe("random stories with a bucket whose faults pass", { concurrency: 8 }, () => {
-  for (let seed = 1; seed <= draws(4, 16, 200); seed++)
+  for (let seed = 1; seed <= draws(4, 6, 200); seed++)
     test(`seed ${seed}: nothing is lost, and nothing erased stays`, async () => {
       const directory = await mkdtemp(join(tmpdir(), "smalti-stories-"));
       const story = new Story(seed, directory);

@@ -8,6 +8,7 @@ import { flipByte, noEvidence } from "../../support/consensus/signed-blocks.ts";
 import { appendVia, readOrder } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, smalti, until } from "../../support/hosts/net.ts";
 import { publishFiles, startTuned } from "../../support/hosts/repute.ts";
+import { tier } from "../../support/scope.ts";
 
 const dataOf = ({ host }: HostProcess, name: string): string => join(host.home, "data", name);
 const textAt = async ({ http }: HostProcess, path: string): Promise<string> =>
@@ -200,106 +201,122 @@ describe("a sole writer loses its state after the first epoch", () => {
 });
 
 for (const epochs of [0, 1])
-  test(`after a rebuilding in epoch ${epochs}, more batches verify than one answer bridges`, async () => {
+  test(
+    `after a rebuilding in epoch ${epochs}, more batches verify than one answer bridges`,
+    tier("long"),
+    async () => {
+      const net = await startTuned({ writers: 1, readers: 1, logLevel: "info" }, () => "");
+      try {
+        const [story, writer, reader] = [new Story(net), net.host("w0"), net.host("r0")];
+        if (epochs > 0) await story.endEpoch();
+        await reader.end();
+        const far = (await writer.status()).commit + limits.syncCommitsMax + 100;
+        while ((await writer.status()).commit < far) await appendVia(writer, "more");
+        const { messages } = await writer.status();
+        await writer.end();
+        await story.lose([writer]);
+        await reader.start();
+        await until(
+          async () => (await reader.status()).messages === messages,
+          30_000,
+          "it follows",
+        );
+      } finally {
+        await net.stop();
+      }
+    },
+  );
+
+for (const consensus of ["dag", "pbft"] as const)
+  describe(
+    `four writers lose their states in an epoch of pbft after one of ${consensus}`,
+    tier(consensus === "dag" ? "ci" : "long"),
+    () => {
+      let story: Story;
+
+      before(async () => {
+        story = new Story(
+          await startTuned({ writers: 4, readers: 0, logLevel: "info", consensus }, () => ""),
+        );
+        await story.work();
+        await story.endEpoch(["--writers", "4", "--faults", "1", "--consensus", "pbft"]);
+        await story.work();
+      });
+      after(() => story.net.stop());
+
+      test("all at once: they go on, and nobody contradicts itself", async () => {
+        const { net } = story;
+        await story.lose(net.writers);
+        await story.work();
+        for (const writer of net.writers) await story.isAllAt(writer);
+        await noEvidence(net);
+      });
+
+      test("one without its trail recovers from the others", async () => {
+        const victim = story.net.host("w1");
+        const state = dataOf(victim, "state");
+        await victim.end();
+        await rename(state, `${state}.old`);
+        // As release 72dbc73 leaves it: the mark beside the keys is empty.
+        const keys = join(victim.host.home, "config", "keys");
+        for (const name of await readdir(keys))
+          if (name.endsWith("-entered")) await writeFile(join(keys, name), "");
+        await story.lose([victim], ["epochs"]);
+        await until(() => /epochs is damaged, missing/.test(victim.log), 30_000, "it says why");
+        await story.work();
+        await story.isAllAt(victim);
+        await signs(victim);
+        // The old state no longer fits the log.
+        await victim.end();
+        await rm(state, { recursive: true });
+        await rename(`${state}.old`, state);
+        await refuses(victim, /is older than the log/);
+        await story.lose([victim]);
+        await story.isAllAt(victim);
+        await signs(victim);
+      });
+
+      test("one that lost its guard too does not sign on its own word", async () => {
+        const [victim, absent] = [story.net.host("w3"), story.net.host("w2")];
+        const guards = (await readdir(dataOf(victim, ""))).filter((name) =>
+          name.startsWith("guard-"),
+        );
+        await absent.end();
+        await story.lose([victim], ["state", ...guards]);
+        const { epoch, isSigning } = await victim.status();
+        assert.deepEqual({ epoch, isSigning }, { epoch: 1, isSigning: false });
+        await absent.start();
+        await story.work();
+        await story.isAllAt(victim);
+      });
+    },
+  );
+
+test(
+  "hosts execute a log of more batches than a restart keeps in memory, without a peer",
+  tier("long"),
+  async () => {
     const net = await startTuned({ writers: 1, readers: 1, logLevel: "info" }, () => "");
     try {
-      const [story, writer, reader] = [new Story(net), net.host("w0"), net.host("r0")];
-      if (epochs > 0) await story.endEpoch();
-      await reader.end();
-      const far = (await writer.status()).commit + limits.syncCommitsMax + 100;
-      while ((await writer.status()).commit < far) await appendVia(writer, "more");
-      const { messages } = await writer.status();
+      const [writer, reader] = [net.host("w0"), net.host("r0")];
+      const story = new Story(net);
+      for (let i = 0; i < 600; i++) await appendVia(writer, `message ${i}`);
+      await publishFiles(net, "demo", { "a.txt": "last" });
+      const { commit } = await writer.status();
+      assert.ok(commit > 600);
+      const isDone = (host: HostProcess) => async () => (await host.status()).commit >= commit;
+      await until(isDone(reader), 30_000, "the reader has all batches");
       await writer.end();
+      await reader.end();
+      await story.lose([reader]);
+      await until(isDone(reader), 30_000, "the reader executes its log");
       await story.lose([writer]);
-      await reader.start();
-      await until(async () => (await reader.status()).messages === messages, 30_000, "it follows");
+      await signs(writer);
+      await until(isDone(writer), 30_000, "the writer executes its log");
+      await publishFiles(net, "demo", { "b.txt": "next" });
+      assert.equal(await textAt(writer, "/demo/a.txt"), "last");
     } finally {
       await net.stop();
     }
-  });
-
-for (const consensus of ["dag", "pbft"] as const)
-  describe(`four writers lose their states in an epoch of pbft after one of ${consensus}`, () => {
-    let story: Story;
-
-    before(async () => {
-      story = new Story(
-        await startTuned({ writers: 4, readers: 0, logLevel: "info", consensus }, () => ""),
-      );
-      await story.work();
-      await story.endEpoch(["--writers", "4", "--faults", "1", "--consensus", "pbft"]);
-      await story.work();
-    });
-    after(() => story.net.stop());
-
-    test("all at once: they go on, and nobody contradicts itself", async () => {
-      const { net } = story;
-      await story.lose(net.writers);
-      await story.work();
-      for (const writer of net.writers) await story.isAllAt(writer);
-      await noEvidence(net);
-    });
-
-    test("one without its trail recovers from the others", async () => {
-      const victim = story.net.host("w1");
-      const state = dataOf(victim, "state");
-      await victim.end();
-      await rename(state, `${state}.old`);
-      // As release 72dbc73 leaves it: the mark beside the keys is empty.
-      const keys = join(victim.host.home, "config", "keys");
-      for (const name of await readdir(keys))
-        if (name.endsWith("-entered")) await writeFile(join(keys, name), "");
-      await story.lose([victim], ["epochs"]);
-      await until(() => /epochs is damaged, missing/.test(victim.log), 30_000, "it says why");
-      await story.work();
-      await story.isAllAt(victim);
-      await signs(victim);
-      // The old state no longer fits the log.
-      await victim.end();
-      await rm(state, { recursive: true });
-      await rename(`${state}.old`, state);
-      await refuses(victim, /is older than the log/);
-      await story.lose([victim]);
-      await story.isAllAt(victim);
-      await signs(victim);
-    });
-
-    test("one that lost its guard too does not sign on its own word", async () => {
-      const [victim, absent] = [story.net.host("w3"), story.net.host("w2")];
-      const guards = (await readdir(dataOf(victim, ""))).filter((name) =>
-        name.startsWith("guard-"),
-      );
-      await absent.end();
-      await story.lose([victim], ["state", ...guards]);
-      const { epoch, isSigning } = await victim.status();
-      assert.deepEqual({ epoch, isSigning }, { epoch: 1, isSigning: false });
-      await absent.start();
-      await story.work();
-      await story.isAllAt(victim);
-    });
-  });
-
-test("hosts execute a log of more batches than a restart keeps in memory, without a peer", async () => {
-  const net = await startTuned({ writers: 1, readers: 1, logLevel: "info" }, () => "");
-  try {
-    const [writer, reader] = [net.host("w0"), net.host("r0")];
-    const story = new Story(net);
-    for (let i = 0; i < 600; i++) await appendVia(writer, `message ${i}`);
-    await publishFiles(net, "demo", { "a.txt": "last" });
-    const { commit } = await writer.status();
-    assert.ok(commit > 600);
-    const isDone = (host: HostProcess) => async () => (await host.status()).commit >= commit;
-    await until(isDone(reader), 30_000, "the reader has all batches");
-    await writer.end();
-    await reader.end();
-    await story.lose([reader]);
-    await until(isDone(reader), 30_000, "the reader executes its log");
-    await story.lose([writer]);
-    await signs(writer);
-    await until(isDone(writer), 30_000, "the writer executes its log");
-    await publishFiles(net, "demo", { "b.txt": "next" });
-    assert.equal(await textAt(writer, "/demo/a.txt"), "last");
-  } finally {
-    await net.stop();
-  }
-});
+  },
+);

@@ -163,7 +163,7 @@ describe("whatever happens, each path holds its old or its new content", () => {
       let calls = 100;
       for (
         let round = 0;
-        round < (volume === undefined ? draws(8, 48, 2000) : draws(8, 24, 200));
+        round < (volume === undefined ? draws(8, 24, 2000) : draws(8, 10, 200));
         round++
       ) {
         if (round % 8 === 0) {

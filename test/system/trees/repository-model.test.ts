@@ -339,6 +339,6 @@ describe("any sequence of edits", () => {
   });
 
   test("leaves the entries that a model has, and only served files in the indices", async () => {
-    for (let seed = 1; seed <= draws(2, 6, 200); seed++) await walk(seed);
+    for (let seed = 1; seed <= draws(2, 3, 200); seed++) await walk(seed);
   });
 });

@@ -82,7 +82,7 @@ describe("any sequence of uploads", () => {
   }
 
   // Seed 49 publishes one version twice in a run, with different tags.
-  const seeds = new Set([49, ...Array.from({ length: draws(1, 3, 60) }, (_, i) => i + 1)]);
+  const seeds = new Set([49, ...Array.from({ length: draws(1, 1, 60) }, (_, i) => i + 1)]);
   for (const seed of seeds)
     test(`seed ${seed}`, async () => {
       const [random, tree, stories] = [new Prng(seed), `t${seed}`, [] as string[]];
