@@ -19,18 +19,20 @@ const tokens =
   /#.*|macdef\s[\s\S]*?(?:\n[ \t]*\n|$)|(default)(?!\S)|(machine|login|password|account)\s+(?:"((?:\\.|[^"\\])*)"|(\S+))|\S+/gi;
 
 /** The entry for any machine has no host. */
-function parseLogins(text: string): readonly (Login & { readonly host: string | undefined })[] {
-  const logins: { host: string | undefined; user: string; password: string }[] = [];
+function parseLogins(text: string): readonly (Login & { readonly host?: string })[] {
+  const logins: { host?: string; user: string; password: string }[] = [];
   for (const [, any, word, quoted = "", plain] of text.replace(/\r\n?/g, "\n").matchAll(tokens)) {
-    const [key, last] = [word?.toLowerCase(), logins.at(-1)];
+    const [key, last] = [(any ?? word)?.toLowerCase(), logins.at(-1) ?? { ...noLogin }];
     const value = plain ?? quoted.replace(/\\(.)/g, "$1");
-    if (any !== undefined || key === "machine")
-      logins.push({ host: any ? undefined : value, user: "", password: "" });
-    else if (last !== undefined && key === "login") last.user ||= value;
-    else if (last !== undefined && key === "password") last.password ||= value;
+    if (key === "default") logins.push({ ...noLogin });
+    else if (key === "machine") logins.push({ ...noLogin, host: value });
+    else if (key === "login") last.user ||= value;
+    else if (key === "password") last.password ||= value;
   }
   return logins;
 }
+
+const noLogin: Login = { user: "", password: "" };
 
 /** Reads the login for a URL from `$NETRC` or `~/.netrc`, as curl, git and pip do. */
 export async function savedLogin(url: string, user?: string): Promise<Login | undefined> {
