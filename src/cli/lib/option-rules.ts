@@ -1,5 +1,4 @@
 import type { Command } from "commander";
-import { printStderr } from "./output.ts";
 
 /** Options that would have no effect in some mode of a command. */
 interface Rule {
@@ -122,7 +121,7 @@ export function refuseIdleOptions(command: Command): void {
   for (const rule of [...(rules[pathOf(command).join(" ")] ?? []), ...commonRules]) {
     const given = rule.options.find(has);
     if (given === undefined || !rule.isIdle(has, values)) continue;
-    if (rule.isHarmless === true) printStderr(`warning: ${given} ${rule.why}`);
+    if (rule.isHarmless === true) process.stderr.write(`warning: ${given} ${rule.why}\n`);
     else command.error(`error: ${given} ${rule.why}`);
   }
 }

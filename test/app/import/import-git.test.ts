@@ -14,6 +14,7 @@ import { packsToMerge, packsToPublish } from "../../../src/app/shared/import/git
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
 import { SourceError } from "../../../src/app/shared/import/source-error.ts";
 import { must, put } from "../../support/clients/ecosystem.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 import { Upstream } from "../../support/http/upstream.ts";
 import { needTools } from "../../support/tools.ts";
 
@@ -112,6 +113,21 @@ describe("git import", () => {
   }
   const packs = async (directory: string): Promise<readonly string[]> =>
     (await readdir(join(directory, "objects/pack"))).filter((name) => name.endsWith(".pack"));
+
+  test("it tries a busy server again", async (t) => {
+    const source = await repository();
+    await git(source, "update-server-info");
+    let requests = 0;
+    const url = await serveFor(t, ({ url: path = "" }, response) => {
+      if (requests++ === 0) return void response.writeHead(503).end();
+      readFile(join(source, ".git", path.replace(/\?.*/, ""))).then(
+        (bytes) => response.end(bytes),
+        () => response.writeHead(404).end(),
+      );
+    });
+    const { directory } = await imported(url);
+    assert.match(await readFile(join(directory, "info/refs"), "utf8"), /trunk/);
+  });
 
   test("it publishes no stash, neither at first nor later", async () => {
     const [url, staging] = [await repository(), fresh("staging")];

@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { chmodSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { freePorts } from "../../../src/app/host/setup/index.ts";
 import { endChild, endsWithUs } from "../../support/children.ts";
 import { main } from "../../support/cli.ts";
@@ -82,7 +83,7 @@ describe("an import whose local files are damaged", () => {
     const index = `Package: p\nFilename: p.deb\nSize: 1\nSHA256: ${hash("sha256", "p")}\n`;
     const names = ["main", "contrib"].map((name) => `${name}/binary-all/Packages`);
     const lines = names.map((name) => ` ${hash("sha256", index)} ${index.length} ${name}\n`);
-    const files = new Map([
+    const files = new Map<string, string | Buffer>([
       ["/p.deb", "p"],
       [
         "/dists/s/Release",
@@ -117,6 +118,16 @@ describe("an import whose local files are damaged", () => {
       assert.match((await run()).stderr, /the source has lost .* --no-strict/);
     assert.equal((await run("--no-strict")).code, 0);
     assert.equal((await run()).code, 0);
+    const release = files.get("/dists/s/Release") ?? "";
+    const packed = gzipSync(index);
+    files.set(
+      "/dists/s/Release",
+      `${release} ${hash("sha256", packed)} ${packed.length} ${names[0]}.gz\n`,
+    );
+    files.set(`/dists/s/${names[0]}.gz`, packed);
+    assert.equal((await run()).code, 0);
+    files.delete(`/dists/s/${names[0]}.gz`);
+    assert.match((await run("--keep")).stderr, /Packages\.gz.*the Release file still names it/);
     files.set("/dists/s/InRelease", files.get("/dists/s/Release") ?? "");
     assert.equal((await run()).code, 0);
     files.delete("/dists/s/InRelease");

@@ -177,14 +177,14 @@ function inTermsOfImport(error: unknown): never {
 }
 
 /**
- * The login from ~/.netrc. Not used for git, which reads that file itself, or with `--observers`, since the writers
- * have no login.
+ * The login from ~/.netrc. Not used with `--observers`, since the writers have no login. Git reads that file itself,
+ * unless the address has named a user.
  */
 async function netrcLogin(
   { kind, url, login }: SourceSpec,
   { observers }: ImportOptions,
 ): Promise<SourceSpec["login"]> {
-  const usesNetrc = kind !== "git" && observers === undefined;
+  const usesNetrc = (kind !== "git" || login !== undefined) && observers === undefined;
   return (usesNetrc ? await savedLogin(url, login?.user) : undefined) ?? login;
 }
 

@@ -16,7 +16,7 @@ const redirectsMax = 5;
 export const concurrentRequestsMax = 6;
 
 /** Error codes of the failures of a request that a retry cannot overcome: certificates, TLS versions, and invalid URLs. */
-const permanentCodes = /CERT|UNABLE_TO_|^ERR_SSL_(WRONG|UNSUPPORTED|TLSV)|INVALID_/;
+const permanentCodes = /CERT|UNABLE_TO_|^ERR_SSL_(WRONG|UNSUPPORTED)|INVALID_/;
 /** Those from 520 on are how a CDN reports that it cannot reach its origin. */
 const transientStatuses: readonly number[] = [
   408, 425, 429, 500, 502, 503, 504, 520, 521, 522, 523, 524,

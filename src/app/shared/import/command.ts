@@ -28,6 +28,13 @@ export async function stopPrograms(): Promise<void> {
   await Promise.allSettled(ends);
 }
 
+/** How a program has failed. */
+export interface Failure {
+  readonly exitCode: number | null;
+  readonly errorOutput: string;
+  readonly hasTimedOut: boolean;
+}
+
 interface RunOptions {
   readonly cwd?: string;
   /** Added to the environment. Unlike arguments, other users of this machine cannot read it. */
@@ -35,8 +42,8 @@ interface RunOptions {
   readonly input?: string | Uint8Array;
   /** Exit codes other than 0 that count as success. */
   readonly allowedExitCodes?: readonly number[];
-  /** Whether a failure is one that a retry may overcome. It is then a {@link TransientError}, as is the end of `hoursMax`. */
-  readonly isTransient?: (exitCode: number | null, errorOutput: string) => boolean;
+  /** Whether a failure is one that a retry may overcome. It is then a {@link TransientError}. */
+  readonly isTransient?: (failure: Failure) => boolean;
   /** Called with each line of the output as it is written. The output may then have any length, and is not returned. */
   readonly onLine?: (line: string) => void;
   /** Called with each line of the error output. */
@@ -64,12 +71,13 @@ export async function run(
     const isMissing = error.code === "ENOENT" && error.syscall?.startsWith("spawn") === true;
     throw new SourceError(`${command}: ${isMissing ? "it is not installed" : error.message}`);
   });
-  const mayRetry = isTransient && (performance.now() >= deadlineMs || isTransient(code, errors()));
+  const hasTimedOut = performance.now() >= deadlineMs;
+  const mayRetry = isTransient?.({ exitCode: code, errorOutput: errors(), hasTimedOut });
   if (code === 0 || (allowedExitCodes.includes(code) && !mayRetry))
     return output?.() ?? Buffer.alloc(0);
   const exitStatus = code === null ? `${signal}, after at most ${hoursMax} h` : `exit code ${code}`;
-  const Failure = mayRetry ? TransientError : SourceError;
-  throw new Failure(`${command}: ${errors() || `it ended with ${exitStatus}`}`);
+  const ErrorClass = mayRetry ? TransientError : SourceError;
+  throw new ErrorClass(`${command}: ${errors() || `it ended with ${exitStatus}`}`);
 }
 
 function start(

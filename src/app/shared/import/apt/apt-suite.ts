@@ -112,6 +112,7 @@ export class Suite {
         release?.isByHash === true ? byHash : undefined,
       );
       if (fetched.length === 0) await this.#reportMissing(group, release && skipped);
+      else if (release !== undefined) this.#reportMissingVariants(group, fetched);
       if (await this.#collectPackages(fetched)) count++;
     }
     if (count === 0)
@@ -226,6 +227,13 @@ export class Suite {
       const others = more.length > 0 ? ` and ${more.length} more` : "";
       this.#context.progress.onNote?.(`${this.#dist}${first}${others}: ${reason}`);
     }
+  }
+
+  /** apt would take an earlier file of that name, and refuse it for its hash. */
+  #reportMissingVariants(group: IndexVariants, fetched: readonly string[]): void {
+    for (const path of group.map(({ name }) => this.#dist + name))
+      if (!fetched.includes(path))
+        this.#context.progress.onMissing?.(path, "the Release file still names it", ["kept"]);
   }
 
   /** Reports an index of which no variant exists. Archives need not store an empty one. Only a Release file has `skipped`. */

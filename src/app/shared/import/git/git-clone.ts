@@ -2,8 +2,9 @@ import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { messageOf } from "../../../../core/base/index.ts";
-import { run, transferHoursMax } from "../command.ts";
+import { type Failure, run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
+import { withRetries } from "../retries.ts";
 import { SourceError } from "../source-error.ts";
 import { listPacks, packsToMerge } from "./git-packs.ts";
 
@@ -83,6 +84,12 @@ const advice: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
+/** Whether git reports a busy server, or a connection that broke or could not be made. */
+const isTransient = ({ errorOutput }: Failure): boolean =>
+  /(returned error:|HTTP) (408|429|50[0234]|52[0-4])|Connection (reset|refused)|Empty reply|Failed to connect|early EOF/.test(
+    errorOutput,
+  );
+
 /** A remote repository and its credentials. */
 export interface Origin {
   readonly url: string;
@@ -122,7 +129,10 @@ export async function gitWithRemote(
     ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
   };
   try {
-    return (await git(directory, args, { env, hoursMax: transferHoursMax })).toString();
+    const attempt = (): Promise<Buffer> =>
+      git(directory, args, { env, isTransient, hoursMax: transferHoursMax });
+    // Git keeps nothing of an interrupted transfer.
+    return (await withRetries(attempt, { hasProgressed: () => false })).toString();
   } catch (error) {
     const message = messageOf(error);
     const [, hint] = advice.find(([pattern]) => pattern.test(message)) ?? [];

@@ -1,5 +1,5 @@
 import { createHash, type Hash } from "node:crypto";
-import { createReadStream, existsSync } from "node:fs";
+import { createReadStream, existsSync, globSync } from "node:fs";
 import { cp, link, mkdir, mkdtemp, open, readdir, readFile, rm, stat } from "node:fs/promises";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Readable } from "node:stream";
@@ -67,9 +67,9 @@ export class GitSource implements Source {
 
   async fetch(work: string, progress: ImportProgress): Promise<string> {
     const clone = resolve(work, "clone");
-    // An import that was killed may have left an unfinished clone.
-    for (const name of await readdir(work).catch(() => []))
-      if (name.startsWith("git-")) await rm(join(work, name), { recursive: true, force: true });
+    // An import that was interrupted may have left an unfinished clone, or an unfinished pack.
+    for (const path of globSync(["git-*", "clone/objects/pack/tmp_*"], { cwd: work }))
+      await rm(join(work, path), { recursive: true, force: true });
     const { isDumb } = await syncClone(clone, this.#origin);
     for (const text of await findExternalContent(clone)) progress.onNote?.(text);
     const published = join(work, "repository");

@@ -2,7 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { mkdir, rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { currentBandwidth } from "../../http/index.ts";
-import { run, transferHoursMax } from "../command.ts";
+import { type Failure, run, transferHoursMax } from "../command.ts";
 import { withRetries } from "../retries.ts";
 import type { ImportProgress } from "../source.ts";
 import { SourceError } from "../source-error.ts";
@@ -23,9 +23,10 @@ export const isRefusal = (errorOutput: string): boolean => /configured to refuse
  * Which of its processes fails first decides the exit code. A daemon at its limit of connections is only busy. Files of
  * the same name share one unfinished file, which the second then misses.
  */
-export const isTransient = (exitCode: number | null, errorOutput: string): boolean =>
+export const isTransient = ({ exitCode, errorOutput, hasTimedOut }: Failure): boolean =>
   !isRefusal(errorOutput) &&
-  (connectionExitCodes.includes(exitCode) ||
+  (hasTimedOut ||
+    connectionExitCodes.includes(exitCode) ||
     /connection unexpectedly closed|Connection reset by peer|max connections \(|no basis file/.test(
       errorOutput,
     ));
