@@ -1,4 +1,4 @@
-// Tier: long
+// Tier: ci
 // The recordings in test/frozen must notice a rule that applies in the wrong protocol version. The recordings that are
 // named after a rule detect it.
 import assert from "node:assert/strict";

@@ -15,6 +15,7 @@ import { debOf } from "../../support/clients/package-files.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 import { HostileServer, on } from "../../support/http/hostile-server.ts";
+import { tier } from "../../support/scope.ts";
 import { needTools, runTool } from "../../support/tools.ts";
 
 const dayMs = 86_400_000;
@@ -122,36 +123,40 @@ describe("a sole writer whose clock is a year ahead", () => {
 });
 
 for (const consensus of ["pbft", "dag"])
-  test(`with ${consensus}, a reset to an early time makes nothing older, and needs only a quorum`, async (t) => {
-    const net = await startNet({ writers: 4, readers: 0, consensus });
-    t.after(() => net.stop());
-    await publish(net, "before");
-    await restartWriters(net, 365 * dayMs);
-    for (const text of ["a", "b", "c", "d", "e", "f"]) await publish(net, text);
-    await restartWriters(net, 0);
-    await net.host("w3").end();
-    const client = await newClient(net);
-    const ahead = await client.newestHead();
-    const { group } = parseGenesis(await readFile(net.testnet.genesisFile, "utf8"), "genesis");
-    const change = { kind: "reset-time", timeMs: Date.now() - 30 * dayMs } as const;
-    const record = { group, nonce: "0".repeat(32), untilMs: ahead.tsMs + dayMs, change };
-    const { signer } = await loadKeyFile(net.testnet.administratorKey, "administrator");
-    const body = Buffer.from(signChange(record, [signer]).wire);
-    await call(net.host("w0").http, submitChangeEndpoint, {}, { body });
-    await until(async () => (await client.newestHead()).height > ahead.height, 60_000, "a reset");
+  test(
+    `with ${consensus}, a reset to an early time makes nothing older, and needs only a quorum`,
+    tier(consensus === "pbft" ? "ci" : "long"),
+    async (t) => {
+      const net = await startNet({ writers: 4, readers: 0, consensus });
+      t.after(() => net.stop());
+      await publish(net, "before");
+      await restartWriters(net, 365 * dayMs);
+      for (const text of ["a", "b", "c", "d", "e", "f"]) await publish(net, text);
+      await restartWriters(net, 0);
+      await net.host("w3").end();
+      const client = await newClient(net);
+      const ahead = await client.newestHead();
+      const { group } = parseGenesis(await readFile(net.testnet.genesisFile, "utf8"), "genesis");
+      const change = { kind: "reset-time", timeMs: Date.now() - 30 * dayMs } as const;
+      const record = { group, nonce: "0".repeat(32), untilMs: ahead.tsMs + dayMs, change };
+      const { signer } = await loadKeyFile(net.testnet.administratorKey, "administrator");
+      const body = Buffer.from(signChange(record, [signer]).wire);
+      await call(net.host("w0").http, submitChangeEndpoint, {}, { body });
+      await until(async () => (await client.newestHead()).height > ahead.height, 60_000, "a reset");
 
-    const reset = await client.head(ahead.height + 1);
-    assert.ok(isRecent(reset), "the time is that of the writers");
-    const earlierMs = reset.tsMs - 1;
-    assert.ok((await client.heightAt(earlierMs)) <= ahead.height - 6);
-    await publish(net, "after");
-    assert.equal(await client.heightAt(reset.tsMs), reset.height);
+      const reset = await client.head(ahead.height + 1);
+      assert.ok(isRecent(reset), "the time is that of the writers");
+      const earlierMs = reset.tsMs - 1;
+      assert.ok((await client.heightAt(earlierMs)) <= ahead.height - 6);
+      await publish(net, "after");
+      assert.equal(await client.heightAt(reset.tsMs), reset.height);
 
-    // A server that names the last height before the jump holds no client back.
-    const liar = await HostileServer.open(net.host("w0").http);
-    t.after(() => liar.close());
-    liar.trick = on(/height-at/, (_, response) => {
-      response.end(JSON.stringify({ height: ahead.height - 6 }));
-    });
-    assert.equal(await (await newClient(net, liar.url)).heightAt(reset.tsMs), reset.height);
-  });
+      // A server that names the last height before the jump holds no client back.
+      const liar = await HostileServer.open(net.host("w0").http);
+      t.after(() => liar.close());
+      liar.trick = on(/height-at/, (_, response) => {
+        response.end(JSON.stringify({ height: ahead.height - 6 }));
+      });
+      assert.equal(await (await newClient(net, liar.url)).heightAt(reset.tsMs), reset.height);
+    },
+  );

@@ -406,59 +406,63 @@ describe("a living network of release c91f04a4", () => {
   });
 });
 
-describe("a network of protocol version 4 with hosts of b51a3d6b and of this release", () => {
-  // Every quorum of three has writers of both releases.
-  const released = ["w0", "w1", "r0"];
-  let net: Net;
-  let run: Commands;
-  let key: string;
-  let pending: Embargo;
+describe(
+  "a network of protocol version 4 with hosts of b51a3d6b and of this release",
+  tier("long"),
+  () => {
+    // Every quorum of three has writers of both releases.
+    const released = ["w0", "w1", "r0"];
+    let net: Net;
+    let run: Commands;
+    let key: string;
+    let pending: Embargo;
 
-  before(async () => {
-    net = await startMixed({ writers: 4, readers: 1, protocol: 4 }, (name) =>
-      released.includes(name) ? release("b51a3d6b").main : main,
-    );
-    run = commandsOf(net, "b51a3d6b");
-  });
-  after(() => net?.stop());
+    before(async () => {
+      net = await startMixed({ writers: 4, readers: 1, protocol: 4 }, (name) =>
+        released.includes(name) ? release("b51a3d6b").main : main,
+      );
+      run = commandsOf(net, "b51a3d6b");
+    });
+    after(() => net?.stop());
 
-  test("creates a threshold key, signs, reshares, and opens an embargo", async () => {
-    key = await createKey(run);
-    await assertSigns(net, key, "in the first epoch\n");
-    const embargo = await publishEmbargo(net, (...args) => net.must(...args), "later");
-    pending = await publishEmbargo(net, run, "pending");
-    await run("epoch", "end");
-    await untilReshared(net, 1);
-    await assertSigns(net, key, "after resharing\n");
-    await assertOpens(net, embargo);
-    await net.agree(1, 60_000);
-  });
+    test("creates a threshold key, signs, reshares, and opens an embargo", async () => {
+      key = await createKey(run);
+      await assertSigns(net, key, "in the first epoch\n");
+      const embargo = await publishEmbargo(net, (...args) => net.must(...args), "later");
+      pending = await publishEmbargo(net, run, "pending");
+      await run("epoch", "end");
+      await untilReshared(net, 1);
+      await assertSigns(net, key, "after resharing\n");
+      await assertOpens(net, embargo);
+      await net.agree(1, 60_000);
+    });
 
-  test("upgrades to the newest version, and keeps its key and its other embargo", async () => {
-    assert.match((await net.run("epoch", "upgrade")).stderr, /UPGRADE_NOT_READY/);
-    for (const host of released.map((name) => net.host(name))) {
-      await host.end();
-      host.program = main;
-      await host.start();
-    }
-    await statusOfAll(net);
-    await net.must("epoch", "upgrade");
-    await net.must("epoch", "end");
-    await untilProtocol(net, protocolVersions.newest);
-    await untilReshared(net, 2);
-    await assertSigns(net, key, "after the upgrade\n");
-    await assertOpens(net, pending);
-  });
+    test("upgrades to the newest version, and keeps its key and its other embargo", async () => {
+      assert.match((await net.run("epoch", "upgrade")).stderr, /UPGRADE_NOT_READY/);
+      for (const host of released.map((name) => net.host(name))) {
+        await host.end();
+        host.program = main;
+        await host.start();
+      }
+      await statusOfAll(net);
+      await net.must("epoch", "upgrade");
+      await net.must("epoch", "end");
+      await untilProtocol(net, protocolVersions.newest);
+      await untilReshared(net, 2);
+      await assertSigns(net, key, "after the upgrade\n");
+      await assertOpens(net, pending);
+    });
 
-  test("then takes an embargo from a released client, which also downloads it", async () => {
-    await assertOpens(net, await publishEmbargo(net, run, "newest"));
-    assert.equal(await run("cat", "newest/text"), "not yet");
-    await net.agree(1, 60_000);
-    await noEvidence(net);
-  });
-});
+    test("then takes an embargo from a released client, which also downloads it", async () => {
+      await assertOpens(net, await publishEmbargo(net, run, "newest"));
+      assert.equal(await run("cat", "newest/text"), "not yet");
+      await net.agree(1, 60_000);
+      await noEvidence(net);
+    });
+  },
+);
 
-describe("hosts of earlier releases that a forced upgrade leaves behind", () => {
+describe("hosts of earlier releases that a forced upgrade leaves behind", tier("long"), () => {
   let net: Net;
   const behind = (): readonly HostProcess[] => [net.host("w3"), net.host("r0")];
 
@@ -521,49 +525,53 @@ describe("hosts of earlier releases that a forced upgrade leaves behind", () => 
   });
 });
 
-test("an upgrade that lacks a signature changes nothing for a released reader", async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
-  const net = new Net(
-    await createTestnet({ directory, writers: 1, readers: 1, protocol: 1 }),
-    directory,
-  );
-  t.after(() => net.stop());
-  const second = join(directory, "second.json");
-  const { publicKey } = await createKeyFile(second, "administrator");
-  const genesis = JSON.parse(await readFile(net.testnet.genesisFile, "utf8"));
-  const text = JSON.stringify({
-    ...genesis,
-    administrators: [...genesis.administrators, publicKey],
-    threshold: 2,
-  });
-  const homes = net.testnet.hosts.map(({ home }) => join(home, "config"));
-  for (const folder of [directory, ...homes]) await writeFile(join(folder, "genesis.json"), text);
-  const reader = net.host("r0");
-  reader.program = release("e2358df").main;
-  await Promise.all([net.host("w0").start(), reader.start()]);
-  const proposed = await smalti(["epoch", "upgrade", "-o", "json"], {
-    home: directory,
-    cwd: directory,
-  });
-  const file = join(directory, JSON.parse(proposed.stdout).file);
-  const body = Buffer.from(JSON.parse(await readFile(file, "utf8")).change, "base64");
-  const headers = { "content-type": "application/octet-stream" };
-  const sent = await fetch(`${net.host("w0").http}/.smalti/v1/changes`, {
-    method: "POST",
-    headers,
-    body,
-  });
-  assert.match(await sent.text(), /TOO_FEW_SIGNATURES/);
-  await publishFile(net, "proposed");
-  await net.agree(1, 60_000);
-  await reader.end();
-  reader.program = main;
-  await reader.start();
-  await net.must("epoch", "upgrade", "--proposal", file, "--sign-with", second);
-  await publishFile(net, "decided");
-  await net.agree(2, 60_000);
-  assert.ok(reader.isRunning, reader.log);
-});
+test(
+  "an upgrade that lacks a signature changes nothing for a released reader",
+  tier("long"),
+  async (t) => {
+    const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
+    const net = new Net(
+      await createTestnet({ directory, writers: 1, readers: 1, protocol: 1 }),
+      directory,
+    );
+    t.after(() => net.stop());
+    const second = join(directory, "second.json");
+    const { publicKey } = await createKeyFile(second, "administrator");
+    const genesis = JSON.parse(await readFile(net.testnet.genesisFile, "utf8"));
+    const text = JSON.stringify({
+      ...genesis,
+      administrators: [...genesis.administrators, publicKey],
+      threshold: 2,
+    });
+    const homes = net.testnet.hosts.map(({ home }) => join(home, "config"));
+    for (const folder of [directory, ...homes]) await writeFile(join(folder, "genesis.json"), text);
+    const reader = net.host("r0");
+    reader.program = release("e2358df").main;
+    await Promise.all([net.host("w0").start(), reader.start()]);
+    const proposed = await smalti(["epoch", "upgrade", "-o", "json"], {
+      home: directory,
+      cwd: directory,
+    });
+    const file = join(directory, JSON.parse(proposed.stdout).file);
+    const body = Buffer.from(JSON.parse(await readFile(file, "utf8")).change, "base64");
+    const headers = { "content-type": "application/octet-stream" };
+    const sent = await fetch(`${net.host("w0").http}/.smalti/v1/changes`, {
+      method: "POST",
+      headers,
+      body,
+    });
+    assert.match(await sent.text(), /TOO_FEW_SIGNATURES/);
+    await publishFile(net, "proposed");
+    await net.agree(1, 60_000);
+    await reader.end();
+    reader.program = main;
+    await reader.start();
+    await net.must("epoch", "upgrade", "--proposal", file, "--sign-with", second);
+    await publishFile(net, "decided");
+    await net.agree(2, 60_000);
+    assert.ok(reader.isRunning, reader.log);
+  },
+);
 
 describe("released clients download from a new network in two epochs, and publish to it", () => {
   let work: string;
