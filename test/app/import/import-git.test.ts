@@ -129,23 +129,29 @@ describe("git import", () => {
     assert.match(await readFile(join(directory, "info/refs"), "utf8"), /trunk/);
   });
 
-  test("it publishes no stash, neither at first nor later", async () => {
-    const [url, staging] = [await repository(), fresh("staging")];
-    for (const secret of ["first secret", "second secret"]) {
-      await commit(url, { other: secret.length.toString() });
-      await put(join(url, "file"), secret);
-      const blob = await git(url, "hash-object", "file");
-      await git(url, "stash");
-      const { directory, witness } = await imported(url, staging);
-      assert.doesNotMatch(await readFile(join(directory, "info/refs"), "utf8"), /stash/);
-      const packs = join(directory, "objects/pack");
-      const indices = readdirSync(packs).filter((name) => name.endsWith(".idx"));
-      assert.notDeepEqual(indices, []);
-      for (const name of indices)
-        assert.ok(!(await readFile(join(packs, name))).includes(Buffer.from(blob, "hex")), secret);
-      assert.deepEqual(await witness(), []);
-    }
-  });
+  for (const isDumb of [false, true])
+    test(`it publishes no stash, neither at first nor later${isDumb ? ", by the dumb protocol" : ""}`, async () => {
+      const [url, staging] = [await repository(), fresh("staging")];
+      const address = isDumb ? `${upstream.url}${url.slice(work.length)}/.git` : url;
+      for (const secret of ["first secret", "second secret"]) {
+        await commit(url, { other: secret.length.toString() });
+        await put(join(url, "file"), secret);
+        const blob = await git(url, "hash-object", "file");
+        await git(url, "stash");
+        await git(url, "repack", "-a", "-d");
+        const { directory, witness } = await imported(address, staging);
+        assert.doesNotMatch(await readFile(join(directory, "info/refs"), "utf8"), /stash/);
+        const packs = join(directory, "objects/pack");
+        const indices = readdirSync(packs).filter((name) => name.endsWith(".idx"));
+        assert.notDeepEqual(indices, []);
+        for (const name of indices)
+          assert.ok(
+            !(await readFile(join(packs, name))).includes(Buffer.from(blob, "hex")),
+            secret,
+          );
+        assert.deepEqual(await witness(), []);
+      }
+    });
 
   test("the published packs share their bytes with the clone", async () => {
     const packs = join((await imported(await repository())).directory, "objects/pack");

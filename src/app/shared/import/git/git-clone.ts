@@ -1,12 +1,12 @@
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
+import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { dirname, isAbsolute, join, resolve } from "node:path";
 import { messageOf } from "../../../../core/base/index.ts";
 import { type Failure, run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
 import { withRetries } from "../retries.ts";
 import { SourceError } from "../source-error.ts";
-import { listPacks, packsToMerge } from "./git-packs.ts";
+import { listPacks, type Pack, packsToMerge } from "./git-packs.ts";
 
 /**
  * fsck errors in old objects that `git clone` accepts, and that many projects have in their history (git-fsck, "FSCK
@@ -84,11 +84,12 @@ const advice: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** Whether git reports a busy server, or a connection that broke or could not be made. */
-const isTransient = ({ errorOutput }: Failure): boolean =>
-  /(returned error:|HTTP) (408|429|50[0234]|52[0-4])|Connection (reset|refused)|Empty reply|Failed to connect|early EOF/.test(
-    errorOutput,
-  );
+/** Error messages of git that a retry cannot overcome. */
+const permanentFailures =
+  /returned error: (3|40[0-7]|41)|Authentication failed|could not read (Username|Password)|Permission denied|not found|not exported|fsck|certificate|promisor|not our ref|unadvertised|does not appear|too slow|No space/;
+
+const isTransient = (url: string, { errorOutput, hasTimedOut }: Failure): boolean =>
+  !isAbsolute(url) && !hasTimedOut && !permanentFailures.test(errorOutput);
 
 /** A remote repository and its credentials. */
 export interface Origin {
@@ -130,7 +131,11 @@ export async function gitWithRemote(
   };
   try {
     const attempt = (): Promise<Buffer> =>
-      git(directory, args, { env, isTransient, hoursMax: transferHoursMax });
+      git(directory, args, {
+        env,
+        isTransient: (failure) => isTransient(url, failure),
+        hoursMax: transferHoursMax,
+      });
     // Git keeps nothing of an interrupted transfer.
     return (await withRetries(attempt, { hasProgressed: () => false })).toString();
   } catch (error) {
@@ -182,7 +187,7 @@ export async function syncClone(clone: string, origin: Origin): Promise<RemoteIn
   }
   await dropStash(clone);
   const remote = await copyHead(clone, origin);
-  await repack(clone);
+  await (remote.isDumb ? repackCopied(clone) : repack(clone));
   await git(clone, ["pack-refs", "--all", "--prune"]);
   await git(clone, ["update-server-info"]);
   return remote;
@@ -272,10 +277,24 @@ export async function checkPack(clone: string, path: string): Promise<void> {
   await rm(index, { force: true });
 }
 
-/** Merges small packs, and packs loose objects, which a fetch by the dumb protocol leaves. */
-async function repack(clone: string): Promise<void> {
+/**
+ * The dumb protocol copies whole packs of the source, with its stash and with commits that it has dropped. This keeps only
+ * what the references need. Removes the clone if that fails, so that a repaired source is fetched again.
+ */
+async function repackCopied(clone: string): Promise<void> {
+  const record = join(clone, "own-packs");
+  const own = await readFile(record, "utf8").catch(() => "");
+  await repack(clone, ({ name }) => !own.includes(name)).catch(async (error: unknown) => {
+    await rm(clone, { recursive: true, force: true });
+    throw error;
+  });
+  await writeFile(record, (await listPacks(clone)).map(({ name }) => `${name}\n`).join(""));
+}
+
+/** Merges small packs and foreign ones, and packs loose objects, which a fetch by the dumb protocol leaves. */
+async function repack(clone: string, isForeign = (_: Pack): boolean => false): Promise<void> {
   const packs = await listPacks(clone);
-  const merged = packsToMerge(packs);
+  const merged = [...packsToMerge(packs), ...packs.filter(isForeign)];
   const hasLoose = (await readdir(join(clone, "objects"))).some((name) => name.length === 2);
   if (merged.length === 0 && !hasLoose) return;
   const others = packs.filter((pack) => !merged.includes(pack));

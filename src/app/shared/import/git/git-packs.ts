@@ -12,7 +12,7 @@ const mergedKeptMax = packsMax;
 /** Time that a client may take for a clone, milliseconds. */
 const cloneMs = 24 * 60 * 60_000;
 
-interface Pack {
+export interface Pack {
   /** Without the suffix, as in `pack-1f…`. */
   readonly name: string;
   readonly bytes: number;

@@ -67,10 +67,9 @@ export class GitSource implements Source {
 
   async fetch(work: string, progress: ImportProgress): Promise<string> {
     const clone = resolve(work, "clone");
-    // An import that was interrupted may have left an unfinished clone, or an unfinished pack.
-    for (const path of globSync(["git-*", "clone/objects/pack/tmp_*"], { cwd: work }))
-      await rm(join(work, path), { recursive: true, force: true });
+    await removeUnfinished(work);
     const { isDumb } = await syncClone(clone, this.#origin);
+    await removeUnfinished(work);
     for (const text of await findExternalContent(clone)) progress.onNote?.(text);
     const published = join(work, "repository");
     await refuseLostReferences({ from: clone, to: published }, progress.maxDelete ?? 1);
@@ -101,6 +100,12 @@ export class GitSource implements Source {
     const remote = await syncClone(clone, this.#origin);
     return compare(claims, content, { clone, remote, origin: this.#origin });
   }
+}
+
+/** An interrupted transfer leaves a part of a clone, or of a pack. */
+async function removeUnfinished(work: string): Promise<void> {
+  for (const path of globSync(["git-*", "clone/objects/pack/tmp_*"], { cwd: work }))
+    await rm(join(work, path), { recursive: true, force: true });
 }
 
 /** References lie in a few files, so the limit on deleted files does not notice a list of them that was cut off. */
