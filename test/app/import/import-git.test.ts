@@ -117,16 +117,18 @@ describe("git import", () => {
   test("it tries a busy server again", async (t) => {
     const source = await repository();
     await git(source, "update-server-info");
-    let requests = 0;
+    let [requests, heads] = [0, 0];
     const url = await serveFor(t, ({ url: path = "" }, response) => {
-      if (requests++ === 0) return void response.writeHead(503).end();
+      if (requests++ === 0 || (path === "/HEAD" && [1, 2].includes(++heads)))
+        return void response.writeHead(503).end();
       readFile(join(source, ".git", path.replace(/\?.*/, ""))).then(
         (bytes) => response.end(bytes),
         () => response.writeHead(404).end(),
       );
     });
     const { directory } = await imported(url);
-    assert.match(await readFile(join(directory, "info/refs"), "utf8"), /trunk/);
+    for (const file of ["info/refs", "HEAD"])
+      assert.match(await readFile(join(directory, file), "utf8"), /trunk/);
   });
 
   for (const isDumb of [false, true])

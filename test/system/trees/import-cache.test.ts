@@ -48,6 +48,32 @@ describe("an import whose local files are damaged", () => {
     assert.deepEqual(readFileSync(at("cloned/large")), readFileSync(at("git/large")));
   });
 
+  test("publishes no branch that was deleted after a dry run", async () => {
+    const git = async (...args: string[]) =>
+      (
+        await runTool("git", [
+          "-C",
+          at("git"),
+          "-c",
+          "user.name=a",
+          "-c",
+          "user.email=a@b",
+          ...args,
+        ])
+      ).stdout.trim();
+    const args = ["import", "git", at("git"), "repo", "--cache", at("git-cache")];
+    const commit = await git("commit-tree", "-m", "private", "-p", "HEAD", "HEAD^{tree}");
+    await git("branch", "private", commit);
+    await net().must(...args, "--dry-run");
+    await git("branch", "-D", "private");
+    await net().must(...args);
+    await net().must("get", "repo", at("served"));
+    const indices = globSync(at("served/objects/pack/*.idx"));
+    assert.ok(indices.length > 0 && commit.length >= 40);
+    for (const index of indices)
+      assert.ok(!readFileSync(index).includes(Buffer.from(commit, "hex")));
+  });
+
   test("does not touch a git repository around a damaged clone", async () => {
     const git = (...args: string[]) => runTool("git", ["-C", at("cloned"), ...args]);
     const flags = ["--cache", at("cloned/cache")];

@@ -1,11 +1,11 @@
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
-import { dirname, isAbsolute, join, resolve } from "node:path";
-import { messageOf } from "../../../../core/base/index.ts";
-import { type Failure, run, transferHoursMax } from "../command.ts";
+import { dirname, join, resolve } from "node:path";
+import { run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
 import { withRetries } from "../retries.ts";
-import { SourceError } from "../source-error.ts";
+import { SourceError, TransientError } from "../source-error.ts";
+import { isTransient, withAdvice } from "./git-failures.ts";
 import { listPacks, type Pack, packsToMerge } from "./git-packs.ts";
 
 /**
@@ -64,32 +64,11 @@ const settings = [
 
 /** File in a clone to which git writes its packet trace. */
 const packetTraceFile = "packets";
+/** The same for the headers of its HTTP requests, without the login. */
+const headerTraceFile = "headers";
 
 /** A working repository offers this reference like any other, although it holds uncommitted changes. */
 const stash = "refs/stash";
-
-/** Error messages of git, and what the user can do about each. */
-const advice: readonly (readonly [RegExp, string])[] = [
-  [
-    /returned error: 30[1278]/,
-    "the repository has another address, and redirects are not followed: use the URL that a browser ends at, or append .git",
-  ],
-  [
-    /promisor remote/,
-    "it is a partial clone, without some objects: import the repository that it comes from",
-  ],
-  [
-    /could not read (Username|Password)|Authentication failed/,
-    "the repository requires a password, or does not exist: check the address, or use https://USER:PASSWORD@HOST/…",
-  ],
-];
-
-/** Error messages of git that a retry cannot overcome. */
-const permanentFailures =
-  /returned error: (3|40[0-7]|41)|Authentication failed|could not read (Username|Password)|Permission denied|not found|not exported|fsck|certificate|promisor|not our ref|unadvertised|does not appear|too slow|No space/;
-
-const isTransient = (url: string, { errorOutput, hasTimedOut }: Failure): boolean =>
-  !isAbsolute(url) && !hasTimedOut && !permanentFailures.test(errorOutput);
 
 /** A remote repository and its credentials. */
 export interface Origin {
@@ -101,7 +80,7 @@ export interface Origin {
 export interface RemoteInfo {
   /** The commit at `HEAD`, if there is one. */
   readonly head: string | undefined;
-  /** Whether it speaks only the dumb protocol. Git does not check objects that it fetches this way. */
+  /** Whether git copies its packs, as from a bundle or by the dumb protocol. It then neither chooses nor checks objects. */
   readonly isDumb: boolean;
 }
 
@@ -126,8 +105,12 @@ export async function gitWithRemote(
   const env = {
     ...(await authorityEnv(directory, url)),
     ...(login === undefined ? {} : authorizationEnv(url, login)),
-    // Traces the packets of the Git protocol. The dumb protocol has none.
-    ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
+    ...(args[0] === "ls-remote" && {
+      GIT_TRACE_PACKET: join(directory, packetTraceFile),
+      GIT_TRACE_CURL: join(directory, headerTraceFile),
+      GIT_TRACE_CURL_NO_DATA: "1",
+      GIT_TRACE_REDACT: "1",
+    }),
   };
   try {
     const attempt = (): Promise<Buffer> =>
@@ -139,9 +122,7 @@ export async function gitWithRemote(
     // Git keeps nothing of an interrupted transfer.
     return (await withRetries(attempt, { hasProgressed: () => false })).toString();
   } catch (error) {
-    const message = messageOf(error);
-    const [, hint] = advice.find(([pattern]) => pattern.test(message)) ?? [];
-    throw hint === undefined ? error : new SourceError(`${message}\n${hint}`);
+    throw withAdvice(error);
   }
 }
 
@@ -239,8 +220,13 @@ async function createClone(clone: string, origin: Origin): Promise<void> {
   }
 }
 
-/** Gives the clone the `HEAD` of the source. */
-async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
+/** Lists the `HEAD` of the source, and tells by which protocol. Throws {@link TransientError} if that is in doubt. */
+async function listHead(
+  clone: string,
+  origin: Origin,
+): Promise<{ readonly output: string; readonly isDumb: boolean }> {
+  const [packets, headers] = [join(clone, packetTraceFile), join(clone, headerTraceFile)];
+  for (const file of [packets, headers]) await rm(file, { force: true });
   const output = await gitWithRemote(clone, origin, [
     "ls-remote",
     "--symref",
@@ -248,6 +234,21 @@ async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
     origin.url,
     "HEAD",
   ]);
+  // By the dumb protocol, git takes any failure to get that file for a repository without a default branch.
+  const [, ...responses] = (await readFile(headers, "latin1").catch(() => "")).split(
+    /GET \S*\/HEAD HTTP/,
+  );
+  if (responses.length > 0 && !/Recv header: HTTP\S+ (200|404)/.test(responses.at(-1) ?? ""))
+    throw new TransientError(`${origin.url} does not send its file HEAD; try again later`);
+  // The dumb protocol has no packets.
+  return { output, isDumb: !existsSync(packets) };
+}
+
+/** Gives the clone the `HEAD` of the source. */
+async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
+  const { output, isDumb } = await withRetries(() => listHead(clone, origin), {
+    hasProgressed: () => false,
+  });
   const [, branch] = /^ref: (refs\/\S+)\tHEAD$/m.exec(output) ?? [];
   const [, head] = /^([0-9a-f]+)\tHEAD$/m.exec(output) ?? [];
   if (branch !== undefined) await git(clone, ["symbolic-ref", "HEAD", branch]);
@@ -257,8 +258,6 @@ async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
     await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
     await git(clone, ["update-ref", "--no-deref", "HEAD", head]);
   }
-  const isDumb = /^(https?|ftps?):/i.test(origin.url) && !existsSync(join(clone, packetTraceFile));
-  await rm(join(clone, packetTraceFile), { force: true });
   return { head, isDumb };
 }
 
@@ -289,6 +288,11 @@ async function repackCopied(clone: string): Promise<void> {
     throw error;
   });
   await writeFile(record, (await listPacks(clone)).map(({ name }) => `${name}\n`).join(""));
+}
+
+/** Rewrites packs of the clone with only the objects that its references need now. */
+export async function rebuildPacks(clone: string, names: ReadonlySet<string>): Promise<void> {
+  if (existsSync(clone)) await repack(clone, ({ name }) => names.has(name));
 }
 
 /** Merges small packs and foreign ones, and packs loose objects, which a fetch by the dumb protocol leaves. */

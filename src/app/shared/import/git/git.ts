@@ -25,6 +25,7 @@ import {
   gitWithRemote,
   type Origin,
   type RemoteInfo,
+  rebuildPacks,
   strictIndexOption,
   syncClone,
 } from "./git-clone.ts";
@@ -85,11 +86,15 @@ export class GitSource implements Source {
     return published;
   }
 
+  /** A pack that an earlier run has fetched, but not published, may have commits that the source has dropped since. */
   async recheck(work: string, paths: Iterable<string>): Promise<boolean> {
-    let isDamaged = false;
-    for (const path of paths)
-      isDamaged = (await discardIfDamaged(work, join("repository", path))) || isDamaged;
-    return isDamaged;
+    const files = Array.from(paths).filter(isPackFile);
+    const packs = new Set(files.map((path) => basename(path).replace(/\.\w+$/, "")));
+    for (const path of files) await discardIfDamaged(work, join("repository", path));
+    if (packs.size > 0) await rebuildPacks(resolve(work, "clone"), packs);
+    for (const path of packFiles([...packs]))
+      await rm(join(work, "repository", path), { force: true });
+    return packs.size > 0;
   }
 
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
