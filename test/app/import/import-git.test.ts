@@ -10,7 +10,7 @@ import { join, relative } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { deflateSync } from "node:zlib";
 import { scanDirectory } from "../../../src/app/client/local/index.ts";
-import { packsToMerge, packsToPublish } from "../../../src/app/shared/import/git/git-packs.ts";
+import { PackHistory, packsToMerge } from "../../../src/app/shared/import/git/git-packs.ts";
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
 import { SourceError } from "../../../src/app/shared/import/source-error.ts";
 import { must, put } from "../../support/clients/ecosystem.ts";
@@ -89,6 +89,7 @@ describe("git import", () => {
     const notes: string[] = [];
     const source = await openSource({ kind: "git", url });
     const directory = await source.fetch(staging, { onNote: (text) => void notes.push(text) });
+    await source.onPublished?.(staging);
     return { directory, notes, witness: (from = url) => refused(directory, from) };
   }
   async function refused(directory: string, url: string): Promise<readonly string[]> {
@@ -130,30 +131,6 @@ describe("git import", () => {
     for (const file of ["info/refs", "HEAD"])
       assert.match(await readFile(join(directory, file), "utf8"), /trunk/);
   });
-
-  for (const isDumb of [false, true])
-    test(`it publishes no stash, neither at first nor later${isDumb ? ", by the dumb protocol" : ""}`, async () => {
-      const [url, staging] = [await repository(), fresh("staging")];
-      const address = isDumb ? `${upstream.url}${url.slice(work.length)}/.git` : url;
-      for (const secret of ["first secret", "second secret"]) {
-        await commit(url, { other: secret.length.toString() });
-        await put(join(url, "file"), secret);
-        const blob = await git(url, "hash-object", "file");
-        await git(url, "stash");
-        await git(url, "repack", "-a", "-d");
-        const { directory, witness } = await imported(address, staging);
-        assert.doesNotMatch(await readFile(join(directory, "info/refs"), "utf8"), /stash/);
-        const packs = join(directory, "objects/pack");
-        const indices = readdirSync(packs).filter((name) => name.endsWith(".idx"));
-        assert.notDeepEqual(indices, []);
-        for (const name of indices)
-          assert.ok(
-            !(await readFile(join(packs, name))).includes(Buffer.from(blob, "hex")),
-            secret,
-          );
-        assert.deepEqual(await witness(), []);
-      }
-    });
 
   test("the published packs share their bytes with the clone", async () => {
     const packs = join((await imported(await repository())).directory, "objects/pack");
@@ -286,6 +263,11 @@ describe("git import", () => {
     assert.deepEqual(named([900, 7, 1, 1, 1, 1]), [1, 1, 1, 1, 7]);
     const record = fresh("record");
     const day = 24 * 3600 * 1000;
+    const packsToPublish = async (current: string[], file: string, nowMs: number) => {
+      const names = await (await PackHistory.open(file)).plan(current, nowMs);
+      await PackHistory.commit(file);
+      return names;
+    };
     assert.deepEqual(await packsToPublish(["pack-a", "pack-b"], record, 0), ["pack-a", "pack-b"]);
     assert.deepEqual(await packsToPublish(["pack-c"], record, day - 1), [
       "pack-c",

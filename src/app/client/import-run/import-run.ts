@@ -71,7 +71,7 @@ async function publish(run: ImportRun, directory: string, hooks: ImportHooks): P
     await run.publish(directory, hooks);
     isPublished = !run.isDryRun;
   } finally {
-    if (!isPublished) await run.source.onNotPublished?.(run.staging);
+    await run.source[isPublished ? "onPublished" : "onNotPublished"]?.(run.staging);
   }
 }
 

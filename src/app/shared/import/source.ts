@@ -150,6 +150,8 @@ export interface Source {
   recheck?(work: string, paths: Iterable<string>): Promise<boolean>;
   /** Whether the source responds to a request for a file, whether or not it lists that file. */
   serves?(path: string): Promise<boolean>;
+  /** Called once the result of the last {@link fetch} with this `work` is published. */
+  onPublished?(work: string): Promise<void>;
   /** Called if the result of the last {@link fetch} with this `work` was not published. */
   onNotPublished?(work: string): Promise<void>;
 }

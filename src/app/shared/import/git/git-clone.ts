@@ -1,12 +1,12 @@
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
+import { mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
+import { dirname, isAbsolute, join, resolve } from "node:path";
 import { run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
 import { withRetries } from "../retries.ts";
-import { SourceError, TransientError } from "../source-error.ts";
+import { SourceError } from "../source-error.ts";
 import { isTransient, withAdvice } from "./git-failures.ts";
-import { listPacks, type Pack, packsToMerge } from "./git-packs.ts";
+import { listPacks, packsToMerge } from "./git-packs.ts";
 
 /**
  * fsck errors in old objects that `git clone` accepts, and that many projects have in their history (git-fsck, "FSCK
@@ -64,8 +64,6 @@ const settings = [
 
 /** File in a clone to which git writes its packet trace. */
 const packetTraceFile = "packets";
-/** The same for the headers of its HTTP requests, without the login. */
-const headerTraceFile = "headers";
 
 /** A working repository offers this reference like any other, although it holds uncommitted changes. */
 const stash = "refs/stash";
@@ -82,6 +80,8 @@ export interface RemoteInfo {
   readonly head: string | undefined;
   /** Whether git copies its packs, as from a bundle or by the dumb protocol. It then neither chooses nor checks objects. */
   readonly isDumb: boolean;
+  /** Whether the clone's `HEAD` leads nowhere, although that of the source may not. */
+  readonly lacksHead: boolean;
 }
 
 /** Runs git in a clone. */
@@ -105,12 +105,8 @@ export async function gitWithRemote(
   const env = {
     ...(await authorityEnv(directory, url)),
     ...(login === undefined ? {} : authorizationEnv(url, login)),
-    ...(args[0] === "ls-remote" && {
-      GIT_TRACE_PACKET: join(directory, packetTraceFile),
-      GIT_TRACE_CURL: join(directory, headerTraceFile),
-      GIT_TRACE_CURL_NO_DATA: "1",
-      GIT_TRACE_REDACT: "1",
-    }),
+    // Traces the packets of the Git protocol. The dumb protocol has none.
+    ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
   };
   try {
     const attempt = (): Promise<Buffer> =>
@@ -166,27 +162,8 @@ export async function syncClone(clone: string, origin: Origin): Promise<RemoteIn
       `${origin.url} is a shallow clone, without its older commits: run "git fetch --unshallow" there, or import the repository that it comes from`,
     );
   }
-  await dropStash(clone);
-  const remote = await copyHead(clone, origin);
-  await (remote.isDumb ? repackCopied(clone) : repack(clone));
-  await git(clone, ["pack-refs", "--all", "--prune"]);
-  await git(clone, ["update-server-info"]);
-  return remote;
-}
-
-/** Removes the stash, which a new clone has, and the objects that only it needs. */
-async function dropStash(clone: string): Promise<void> {
-  if (
-    (await git(clone, ["show-ref", "--verify", stash], { allowedExitCodes: [1, 128] })).length === 0
-  )
-    return;
-  // Until the objects are gone, the next run must not trust this clone.
-  const unfinished = await mkdtemp(join(dirname(clone), "git-"));
-  await rename(clone, unfinished);
-  await git(unfinished, ["update-ref", "-d", stash]);
-  await git(unfinished, ["repack", "-a", "-d", "--quiet"], { hoursMax: transferHoursMax });
-  await git(unfinished, ["prune", "--expire=now"]);
-  await rename(unfinished, clone);
+  await git(clone, ["update-ref", "--no-deref", "-d", stash]);
+  return copyHead(clone, origin);
 }
 
 /** A crash can leave `HEAD` empty. */
@@ -220,13 +197,9 @@ async function createClone(clone: string, origin: Origin): Promise<void> {
   }
 }
 
-/** Lists the `HEAD` of the source, and tells by which protocol. Throws {@link TransientError} if that is in doubt. */
-async function listHead(
-  clone: string,
-  origin: Origin,
-): Promise<{ readonly output: string; readonly isDumb: boolean }> {
-  const [packets, headers] = [join(clone, packetTraceFile), join(clone, headerTraceFile)];
-  for (const file of [packets, headers]) await rm(file, { force: true });
+/** Gives the clone the `HEAD` of the source. */
+async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
+  await rm(join(clone, packetTraceFile), { force: true });
   const output = await gitWithRemote(clone, origin, [
     "ls-remote",
     "--symref",
@@ -234,21 +207,7 @@ async function listHead(
     origin.url,
     "HEAD",
   ]);
-  // By the dumb protocol, git takes any failure to get that file for a repository without a default branch.
-  const [, ...responses] = (await readFile(headers, "latin1").catch(() => "")).split(
-    /GET \S*\/HEAD HTTP/,
-  );
-  if (responses.length > 0 && !/Recv header: HTTP\S+ (200|404)/.test(responses.at(-1) ?? ""))
-    throw new TransientError(`${origin.url} does not send its file HEAD; try again later`);
-  // The dumb protocol has no packets.
-  return { output, isDumb: !existsSync(packets) };
-}
-
-/** Gives the clone the `HEAD` of the source. */
-async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
-  const { output, isDumb } = await withRetries(() => listHead(clone, origin), {
-    hasProgressed: () => false,
-  });
+  const isDumb = !existsSync(join(clone, packetTraceFile));
   const [, branch] = /^ref: (refs\/\S+)\tHEAD$/m.exec(output) ?? [];
   const [, head] = /^([0-9a-f]+)\tHEAD$/m.exec(output) ?? [];
   if (branch !== undefined) await git(clone, ["symbolic-ref", "HEAD", branch]);
@@ -258,7 +217,16 @@ async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
     await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
     await git(clone, ["update-ref", "--no-deref", "HEAD", head]);
   }
-  return { head, isDumb };
+  const prints = async (...args: readonly string[]): Promise<boolean> =>
+    (await git(clone, args, { allowedExitCodes: [1] })).length > 0;
+  // By the dumb protocol, git takes any failure to get that file for a repository without a default branch.
+  const mayHaveHead =
+    head !== undefined ||
+    (isDumb &&
+      !isAbsolute(origin.url) &&
+      (await prints("for-each-ref", "--count=1", "refs/heads")));
+  const lacksHead = mayHaveHead && !(await prints("rev-parse", "--quiet", "--verify", "HEAD"));
+  return { head, isDumb, lacksHead };
 }
 
 /**
@@ -277,33 +245,21 @@ export async function checkPack(clone: string, path: string): Promise<void> {
 }
 
 /**
- * The dumb protocol copies whole packs of the source, with its stash and with commits that it has dropped. This keeps only
- * what the references need. Removes the clone if that fails, so that a repaired source is fetched again.
+ * Makes the files that the dumb protocol needs. It rewrites loose objects, small packs, and the packs that are not
+ * `isOwn`, into one pack with only what the references need.
  */
-async function repackCopied(clone: string): Promise<void> {
-  const record = join(clone, "own-packs");
-  const own = await readFile(record, "utf8").catch(() => "");
-  await repack(clone, ({ name }) => !own.includes(name)).catch(async (error: unknown) => {
-    await rm(clone, { recursive: true, force: true });
-    throw error;
-  });
-  await writeFile(record, (await listPacks(clone)).map(({ name }) => `${name}\n`).join(""));
-}
-
-/** Rewrites packs of the clone with only the objects that its references need now. */
-export async function rebuildPacks(clone: string, names: ReadonlySet<string>): Promise<void> {
-  if (existsSync(clone)) await repack(clone, ({ name }) => names.has(name));
-}
-
-/** Merges small packs and foreign ones, and packs loose objects, which a fetch by the dumb protocol leaves. */
-async function repack(clone: string, isForeign = (_: Pack): boolean => false): Promise<void> {
+export async function packClone(clone: string, isOwn: (name: string) => boolean): Promise<void> {
   const packs = await listPacks(clone);
-  const merged = [...packsToMerge(packs), ...packs.filter(isForeign)];
+  const merged = packsToMerge(packs);
+  const kept = packs.filter((pack) => isOwn(pack.name) && !merged.includes(pack));
   const hasLoose = (await readdir(join(clone, "objects"))).some((name) => name.length === 2);
-  if (merged.length === 0 && !hasLoose) return;
-  const others = packs.filter((pack) => !merged.includes(pack));
-  const keepFlags = others.map(({ name }) => `--keep-pack=${name}.pack`);
-  await git(clone, ["repack", "-a", "-d", "--quiet", ...keepFlags], { hoursMax: transferHoursMax });
+  const keepFlags = kept.map(({ name }) => `--keep-pack=${name}.pack`);
+  if (kept.length < packs.length || hasLoose)
+    await git(clone, ["repack", "-a", "-d", "--quiet", ...keepFlags], {
+      hoursMax: transferHoursMax,
+    });
   // A concurrent check on this host may be fetching into the clone.
   if (hasLoose) await git(clone, ["prune", "--expire=2.hours.ago"]);
+  await git(clone, ["pack-refs", "--all", "--prune"]);
+  await git(clone, ["update-server-info"]);
 }

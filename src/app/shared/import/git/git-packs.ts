@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { readdir, readFile, stat, writeFile } from "node:fs/promises";
+import { readdir, readFile, rename, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
@@ -12,7 +12,7 @@ const mergedKeptMax = packsMax;
 /** Time that a client may take for a clone, milliseconds. */
 const cloneMs = 24 * 60 * 60_000;
 
-export interface Pack {
+interface Pack {
   /** Without the suffix, as in `pack-1f…`. */
   readonly name: string;
   readonly bytes: number;
@@ -57,24 +57,43 @@ export function packsToMerge(packs: readonly Pack[]): readonly Pack[] {
   return smallest.slice(0, count);
 }
 
-/**
- * Returns the packs that stay published: the `current` ones, and those merged recently. A client of the dumb protocol
- * reads the list of packs first, and fetches them one by one. `historyFile` records when each pack was last listed.
- */
-export async function packsToPublish(
-  current: readonly string[],
-  historyFile: string,
-  nowMs = Date.now(),
-): Promise<readonly string[]> {
-  const text = await readFile(historyFile, "utf8").catch(() => "");
-  const merged = text
-    .split("\n")
-    .map((line) => line.split(" "))
-    .map(([name = "", ms]) => ({ name, listedMs: Number(ms) }))
-    .filter(({ name, listedMs }) => !current.includes(name) && nowMs - listedMs < cloneMs)
-    .sort((a, b) => b.listedMs - a.listedMs)
-    .slice(0, mergedKeptMax);
-  const rows = [...current.map((name) => ({ name, listedMs: nowMs })), ...merged];
-  await writeFile(historyFile, rows.map(({ name, listedMs }) => `${name} ${listedMs}\n`).join(""));
-  return rows.map(({ name }) => name);
+/** The packs that imports have published, and when the list of packs last named each. */
+export class PackHistory {
+  readonly #file: string;
+  readonly #rows: readonly { readonly name: string; readonly listedMs: number }[];
+
+  private constructor(file: string, text: string) {
+    this.#file = file;
+    this.#rows = Array.from(text.matchAll(/^(\S+) (\d+)$/gm), ([, name = "", ms]) => ({
+      name,
+      listedMs: Number(ms),
+    }));
+  }
+
+  /** Without a record, all packs are made anew. */
+  static async open(file: string): Promise<PackHistory> {
+    return new PackHistory(file, await readFile(file, "utf8").catch(() => ""));
+  }
+
+  /** Records that the packs of the last {@link plan} are published. */
+  static commit(file: string): Promise<void> {
+    return rename(`${file}.planned`, file);
+  }
+
+  readonly has = (name: string): boolean => this.#rows.some((row) => row.name === name);
+
+  /**
+   * Returns the packs to publish: the `current` ones, and those merged recently. A client of the dumb protocol reads the
+   * list of packs first, and fetches them one by one.
+   */
+  async plan(current: readonly string[], nowMs = Date.now()): Promise<readonly string[]> {
+    const merged = this.#rows
+      .filter(({ name, listedMs }) => !current.includes(name) && nowMs - listedMs < cloneMs)
+      .sort((a, b) => b.listedMs - a.listedMs)
+      .slice(0, mergedKeptMax);
+    const rows = [...current.map((name) => ({ name, listedMs: nowMs })), ...merged];
+    const text = rows.map(({ name, listedMs }) => `${name} ${listedMs}\n`).join("");
+    await writeFile(`${this.#file}.planned`, text);
+    return rows.map(({ name }) => name);
+  }
 }

@@ -1,7 +1,7 @@
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream, existsSync, globSync } from "node:fs";
 import { cp, link, mkdir, mkdtemp, open, readdir, readFile, rm, stat } from "node:fs/promises";
-import { basename, dirname, join, relative, resolve } from "node:path";
+import { basename, dirname, join, parse, relative, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createInflate } from "node:zlib";
@@ -24,13 +24,13 @@ import {
   git,
   gitWithRemote,
   type Origin,
+  packClone,
   type RemoteInfo,
-  rebuildPacks,
   strictIndexOption,
   syncClone,
 } from "./git-clone.ts";
 import { findExternalContent } from "./git-notes.ts";
-import { hasValidChecksum, listPacks, packsToPublish } from "./git-packs.ts";
+import { hasValidChecksum, listPacks, PackHistory } from "./git-packs.ts";
 import { parseExactly, parseReferences } from "./git-references.ts";
 
 const looseBytesMax = 1024 * 1024 * 1024;
@@ -69,8 +69,14 @@ export class GitSource implements Source {
   async fetch(work: string, progress: ImportProgress): Promise<string> {
     const clone = resolve(work, "clone");
     await removeUnfinished(work);
-    const { isDumb } = await syncClone(clone, this.#origin);
+    const { isDumb } = await this.#syncWithHead(clone, progress);
     await removeUnfinished(work);
+    // A fetched pack may have a stash, or what the source has dropped. So only a published one stays as it is.
+    const history = await PackHistory.open(join(work, "packs"));
+    await packClone(clone, history.has).catch(async (error: unknown) => {
+      if (!/No space|quota/.test(String(error))) await rm(clone, { recursive: true, force: true });
+      throw error;
+    });
     for (const text of await findExternalContent(clone)) progress.onNote?.(text);
     const published = join(work, "repository");
     await refuseLostReferences({ from: clone, to: published }, progress.maxDelete ?? 1);
@@ -81,20 +87,29 @@ export class GitSource implements Source {
       if (isDumb && path.endsWith(".pack")) await checkPack(clone, path);
       await copy(path, { from: clone, to: published, progress });
     }
-    const kept = packFiles(await packsToPublish(packs, join(work, "packs")));
-    await removeSurplus(published, new Set([...metadataFiles, ...kept]));
+    const kept = packFiles(await history.plan(packs));
+    await removeSurplus(published, new Set([...metadataFiles, ...kept]), history);
     return published;
   }
 
-  /** A pack that an earlier run has fetched, but not published, may have commits that the source has dropped since. */
+  /** The source may fail to send its `HEAD`, or rename its default branch between two requests. */
+  async #syncWithHead(clone: string, { onOmitted }: ImportProgress): Promise<RemoteInfo> {
+    let remote = await syncClone(clone, this.#origin);
+    if (remote.lacksHead) remote = await syncClone(clone, this.#origin);
+    if (remote.lacksHead)
+      onOmitted?.("HEAD", "the source names no default branch that it has; it may be busy");
+    return remote;
+  }
+
+  onPublished(work: string): Promise<void> {
+    return PackHistory.commit(join(work, "packs"));
+  }
+
   async recheck(work: string, paths: Iterable<string>): Promise<boolean> {
-    const files = Array.from(paths).filter(isPackFile);
-    const packs = new Set(files.map((path) => basename(path).replace(/\.\w+$/, "")));
-    for (const path of files) await discardIfDamaged(work, join("repository", path));
-    if (packs.size > 0) await rebuildPacks(resolve(work, "clone"), packs);
-    for (const path of packFiles([...packs]))
-      await rm(join(work, "repository", path), { force: true });
-    return packs.size > 0;
+    let isDamaged = false;
+    for (const path of paths)
+      isDamaged = (await discardIfDamaged(work, join("repository", path))) || isDamaged;
+    return isDamaged;
   }
 
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
@@ -103,13 +118,14 @@ export class GitSource implements Source {
       createHash("sha256").update(this.#origin.url).digest("hex"),
     );
     const remote = await syncClone(clone, this.#origin);
+    await packClone(clone, () => true);
     return compare(claims, content, { clone, remote, origin: this.#origin });
   }
 }
 
-/** An interrupted transfer leaves a part of a clone, or of a pack. */
+/** An interrupted transfer leaves a part of a clone or of a pack, or a mark that keeps git from rewriting a pack. */
 async function removeUnfinished(work: string): Promise<void> {
-  for (const path of globSync(["git-*", "clone/objects/pack/tmp_*"], { cwd: work }))
+  for (const path of globSync(["git-*", "clone/objects/pack/{tmp_*,*.keep}"], { cwd: work }))
     await rm(join(work, path), { recursive: true, force: true });
 }
 
@@ -161,14 +177,21 @@ async function isCopied(from: string, to: string): Promise<boolean> {
  * Removes files that clients no longer need, a few in each run: an update that deletes most of a tree is refused. Earlier
  * releases published thousands of loose objects.
  */
-async function removeSurplus(directory: string, kept: ReadonlySet<string>): Promise<void> {
+async function removeSurplus(
+  directory: string,
+  kept: ReadonlySet<string>,
+  history: PackHistory,
+): Promise<void> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true });
   const files = entries
     .filter((entry) => entry.isFile())
     .map((entry) => relative(directory, join(entry.parentPath, entry.name)));
   const surplus = files.filter((path) => !kept.has(path)).sort();
   const count = Math.max(deletionsAlwaysAllowed, Math.floor(files.length / 4));
-  await prune(directory, new Set([...kept, ...surplus.slice(count)]));
+  // A pack that was never published must not be published now.
+  const mayStay = surplus.filter((path) => !isPackFile(path) || history.has(parse(path).name));
+  const staying = mayStay.slice(Math.max(0, count - (surplus.length - mayStay.length)));
+  await prune(directory, new Set([...kept, ...staying]));
 }
 
 async function copy(
