@@ -132,6 +132,30 @@ describe("git import", () => {
       assert.match(await readFile(join(directory, file), "utf8"), /trunk/);
   });
 
+  test("it trusts neither a list of references that breaks off, nor an earlier HEAD", async (t) => {
+    const [source, staging] = [await repository(), fresh("staging")];
+    await git(source, "tag", "v1");
+    await git(source, "update-server-info");
+    let [cuts, isBusy] = [0, false];
+    const url = await serveFor(t, async ({ url: path = "" }, response) => {
+      const file = join(source, ".git", path.replace(/\?.*/, ""));
+      const bytes = await readFile(file).catch(() => undefined);
+      if (!bytes || (isBusy && path === "/HEAD")) response.writeHead(bytes ? 503 : 404).end();
+      else if (path.startsWith("/info/refs") && cuts-- > 0)
+        response.end(bytes.subarray(0, bytes.indexOf("\n") + 1));
+      else response.end(bytes);
+    });
+    await imported(url, staging);
+    cuts = 1;
+    const { directory } = await imported(url, staging);
+    assert.match(await readFile(join(directory, "info/refs"), "utf8"), /v1/);
+    isBusy = true;
+    const omitted: string[] = [];
+    const importer = await openSource({ kind: "git", url });
+    await importer.fetch(staging, { onOmitted: (path) => void omitted.push(path) });
+    assert.deepEqual(omitted, ["HEAD"]);
+  });
+
   test("the published packs share their bytes with the clone", async () => {
     const packs = join((await imported(await repository())).directory, "objects/pack");
     const links = readdirSync(packs).map((name) => statSync(join(packs, name)).nlink);

@@ -80,8 +80,8 @@ export interface RemoteInfo {
   readonly head: string | undefined;
   /** Whether git copies its packs, as from a bundle or by the dumb protocol. It then neither chooses nor checks objects. */
   readonly isDumb: boolean;
-  /** Whether the clone's `HEAD` leads nowhere, although that of the source may not. */
-  readonly lacksHead: boolean;
+  /** A file of the clone that may not be as the source has it, and why. */
+  readonly doubt: readonly [path: string, why: string] | undefined;
 }
 
 /** Runs git in a clone. */
@@ -216,17 +216,34 @@ async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
     const flags = ["--no-write-fetch-head", "--quiet"];
     await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
     await git(clone, ["update-ref", "--no-deref", "HEAD", head]);
-  }
-  const prints = async (...args: readonly string[]): Promise<boolean> =>
-    (await git(clone, args, { allowedExitCodes: [1] })).length > 0;
-  // By the dumb protocol, git takes any failure to get that file for a repository without a default branch.
-  const mayHaveHead =
-    head !== undefined ||
-    (isDumb &&
-      !isAbsolute(origin.url) &&
-      (await prints("for-each-ref", "--count=1", "refs/heads")));
-  const lacksHead = mayHaveHead && !(await prints("rev-parse", "--quiet", "--verify", "HEAD"));
-  return { head, isDumb, lacksHead };
+  } else if (!(await outputOf(clone, ["symbolic-ref", "--quiet", "HEAD"])))
+    // The source has left the commit of an earlier run.
+    await git(clone, ["symbolic-ref", "HEAD", "refs/heads/master"]);
+  return { head, isDumb, doubt: await findDoubt(clone, origin, { head, isDumb }) };
+}
+
+const outputOf = async (clone: string, args: readonly string[]): Promise<string> =>
+  String(await git(clone, args, { allowedExitCodes: [1] }));
+
+/** A source may change between two requests. By the dumb protocol, git also overlooks responses that fail or break off. */
+async function findDoubt(
+  clone: string,
+  origin: Origin,
+  { head, isDumb }: Omit<RemoteInfo, "doubt">,
+): Promise<RemoteInfo["doubt"]> {
+  if (head !== undefined && !(await outputOf(clone, ["rev-parse", "--quiet", "--verify", "HEAD"])))
+    return ["HEAD", "the source has changed its default branch meanwhile"];
+  if (!isDumb || isAbsolute(origin.url)) return undefined;
+  const namesIn = (text: string): Set<string> => new Set(text.match(/refs\/.*/g));
+  const fetched = namesIn(await outputOf(clone, ["show-ref"])).add(stash);
+  const listed = namesIn(
+    await gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", origin.url]),
+  );
+  if (!listed.isSubsetOf(fetched))
+    return ["info/refs", "the source's list of references broke off, or has grown meanwhile"];
+  if (head === undefined && fetched.values().some((name) => name.startsWith("refs/heads/")))
+    return ["HEAD", "the source names no default branch that it has; it may be busy"];
+  return undefined;
 }
 
 /**

@@ -69,7 +69,7 @@ export class GitSource implements Source {
   async fetch(work: string, progress: ImportProgress): Promise<string> {
     const clone = resolve(work, "clone");
     await removeUnfinished(work);
-    const { isDumb } = await this.#syncWithHead(clone, progress);
+    const { isDumb } = await this.#syncTwiceIfInDoubt(clone, progress);
     await removeUnfinished(work);
     // A fetched pack may have a stash, or what the source has dropped. So only a published one stays as it is.
     const history = await PackHistory.open(join(work, "packs"));
@@ -92,12 +92,10 @@ export class GitSource implements Source {
     return published;
   }
 
-  /** The source may fail to send its `HEAD`, or rename its default branch between two requests. */
-  async #syncWithHead(clone: string, { onOmitted }: ImportProgress): Promise<RemoteInfo> {
+  async #syncTwiceIfInDoubt(clone: string, { onOmitted }: ImportProgress): Promise<RemoteInfo> {
     let remote = await syncClone(clone, this.#origin);
-    if (remote.lacksHead) remote = await syncClone(clone, this.#origin);
-    if (remote.lacksHead)
-      onOmitted?.("HEAD", "the source names no default branch that it has; it may be busy");
+    if (remote.doubt !== undefined) remote = await syncClone(clone, this.#origin);
+    if (remote.doubt !== undefined) onOmitted?.(...remote.doubt);
     return remote;
   }
 
