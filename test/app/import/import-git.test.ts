@@ -154,6 +154,10 @@ describe("git import", () => {
     const importer = await openSource({ kind: "git", url });
     await importer.fetch(staging, { onOmitted: (path) => void omitted.push(path) });
     assert.deepEqual(omitted, ["HEAD"]);
+    isBusy = false;
+    const list = join(source, ".git/info/refs");
+    await writeFile(list, (await readFile(list)).subarray(0, -3));
+    await assert.rejects(importer.fetch(staging, {}), /list of references breaks off/);
   });
 
   test("the published packs share their bytes with the clone", async () => {

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
-import { dirname, isAbsolute, join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
 import { withRetries } from "../retries.ts";
@@ -66,7 +66,7 @@ const settings = [
 const packetTraceFile = "packets";
 
 /** A working repository offers this reference like any other, although it holds uncommitted changes. */
-const stash = "refs/stash";
+export const stash = "refs/stash";
 
 /** A remote repository and its credentials. */
 export interface Origin {
@@ -80,8 +80,6 @@ export interface RemoteInfo {
   readonly head: string | undefined;
   /** Whether git copies its packs, as from a bundle or by the dumb protocol. It then neither chooses nor checks objects. */
   readonly isDumb: boolean;
-  /** A file of the clone that may not be as the source has it, and why. */
-  readonly doubt: readonly [path: string, why: string] | undefined;
 }
 
 /** Runs git in a clone. */
@@ -208,7 +206,7 @@ async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
     "HEAD",
   ]);
   const isDumb = !existsSync(join(clone, packetTraceFile));
-  const [, branch] = /^ref: (refs\/\S+)\tHEAD$/m.exec(output) ?? [];
+  const [, branch] = /^ref: (refs\/[^\t]+)\tHEAD$/m.exec(output) ?? [];
   const [, head] = /^([0-9a-f]+)\tHEAD$/m.exec(output) ?? [];
   if (branch !== undefined) await git(clone, ["symbolic-ref", "HEAD", branch]);
   else if (head !== undefined) {
@@ -216,35 +214,15 @@ async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
     const flags = ["--no-write-fetch-head", "--quiet"];
     await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
     await git(clone, ["update-ref", "--no-deref", "HEAD", head]);
-  } else if (!(await outputOf(clone, ["symbolic-ref", "--quiet", "HEAD"])))
+  } else if (!(await gitOutput(clone, ["symbolic-ref", "--quiet", "HEAD"])))
     // The source has left the commit of an earlier run.
     await git(clone, ["symbolic-ref", "HEAD", "refs/heads/master"]);
-  return { head, isDumb, doubt: await findDoubt(clone, origin, { head, isDumb }) };
+  return { head, isDumb };
 }
 
-const outputOf = async (clone: string, args: readonly string[]): Promise<string> =>
+/** Runs a command that fails with exit code 1 if it has nothing to print. */
+export const gitOutput = async (clone: string, args: readonly string[]): Promise<string> =>
   String(await git(clone, args, { allowedExitCodes: [1] }));
-
-/** A source may change between two requests. By the dumb protocol, git also overlooks responses that fail or break off. */
-async function findDoubt(
-  clone: string,
-  origin: Origin,
-  { head, isDumb }: Omit<RemoteInfo, "doubt">,
-): Promise<RemoteInfo["doubt"]> {
-  if (head !== undefined && !(await outputOf(clone, ["rev-parse", "--quiet", "--verify", "HEAD"])))
-    return ["HEAD", "the source has changed its default branch meanwhile"];
-  if (!isDumb || isAbsolute(origin.url)) return undefined;
-  const namesIn = (text: string): Set<string> => new Set(text.match(/refs\/.*/g));
-  const fetched = namesIn(await outputOf(clone, ["show-ref"])).add(stash);
-  const listed = namesIn(
-    await gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", origin.url]),
-  );
-  if (!listed.isSubsetOf(fetched))
-    return ["info/refs", "the source's list of references broke off, or has grown meanwhile"];
-  if (head === undefined && fetched.values().some((name) => name.startsWith("refs/heads/")))
-    return ["HEAD", "the source names no default branch that it has; it may be busy"];
-  return undefined;
-}
 
 /**
  * Checks a pack that came by the dumb protocol. Removes the clone if the pack is invalid, so that a repaired source is

@@ -7,6 +7,7 @@ import { pipeline } from "node:stream/promises";
 import { createInflate } from "node:zlib";
 import { sha256Of } from "../files.ts";
 import type { Login } from "../login.ts";
+import { withRetries } from "../retries.ts";
 import {
   type Claim,
   contentMismatch,
@@ -29,6 +30,7 @@ import {
   strictIndexOption,
   syncClone,
 } from "./git-clone.ts";
+import { confirmClone, Doubt } from "./git-doubts.ts";
 import { findExternalContent } from "./git-notes.ts";
 import { hasValidChecksum, listPacks, PackHistory } from "./git-packs.ts";
 import { parseExactly, parseReferences } from "./git-references.ts";
@@ -69,7 +71,7 @@ export class GitSource implements Source {
   async fetch(work: string, progress: ImportProgress): Promise<string> {
     const clone = resolve(work, "clone");
     await removeUnfinished(work);
-    const { isDumb } = await this.#syncTwiceIfInDoubt(clone, progress);
+    const { isDumb } = await this.#syncConfirmed(clone, progress);
     await removeUnfinished(work);
     // A fetched pack may have a stash, or what the source has dropped. So only a published one stays as it is.
     const history = await PackHistory.open(join(work, "packs"));
@@ -92,11 +94,21 @@ export class GitSource implements Source {
     return published;
   }
 
-  async #syncTwiceIfInDoubt(clone: string, { onOmitted }: ImportProgress): Promise<RemoteInfo> {
-    let remote = await syncClone(clone, this.#origin);
-    if (remote.doubt !== undefined) remote = await syncClone(clone, this.#origin);
-    if (remote.doubt !== undefined) onOmitted?.(...remote.doubt);
-    return remote;
+  async #syncConfirmed(
+    clone: string,
+    { onOmitted }: ImportProgress,
+  ): Promise<{ readonly isDumb: boolean }> {
+    let isDumb = true;
+    const attempt = async (): Promise<void> => {
+      const remote = await syncClone(clone, this.#origin);
+      isDumb = remote.isDumb;
+      await confirmClone(clone, this.#origin, remote);
+    };
+    await withRetries(attempt, { hasProgressed: () => false }).catch((error: unknown) => {
+      if (!(error instanceof Doubt) || onOmitted === undefined) throw error;
+      onOmitted(error.path, error.message);
+    });
+    return { isDumb };
   }
 
   onPublished(work: string): Promise<void> {
