@@ -160,6 +160,30 @@ describe("git import", () => {
     await assert.rejects(importer.fetch(staging, {}), /list of references breaks off/);
   });
 
+  test("it uses the password that git has saved for a user, and never erases it", async (t) => {
+    const [source, store, config] = [await repository(), fresh("store"), fresh("config")];
+    await git(source, "update-server-info");
+    const url = await serveFor(t, async ({ url: path = "", headers }, response) => {
+      const bytes = await readFile(join(source, ".git", path.replace(/\?.*/, ""))).catch(() => "");
+      if (headers.authorization === `Basic ${btoa("u:right")}`)
+        response.writeHead(bytes ? 200 : 404).end(bytes);
+      else response.writeHead(401, { "www-authenticate": "Basic" }).end();
+    });
+    const saved = `${url.replace("//", "//u:right@")}\n`;
+    await writeFile(store, saved);
+    await writeFile(config, `[credential]\nhelper = store --file ${store}\n`);
+    process.env["GIT_CONFIG_GLOBAL"] = config;
+    t.after(() => delete process.env["GIT_CONFIG_GLOBAL"]);
+    const importWith = async (password: string) =>
+      (await openSource({ kind: "git", url, login: { user: "u", password } })).fetch(
+        fresh("staging"),
+        {},
+      );
+    await importWith("");
+    await assert.rejects(importWith("wrong"), /requires a password/);
+    assert.equal(await readFile(store, "utf8"), saved);
+  });
+
   test("the published packs share their bytes with the clone", async () => {
     const packs = join((await imported(await repository())).directory, "objects/pack");
     const links = readdirSync(packs).map((name) => statSync(join(packs, name)).nlink);

@@ -74,10 +74,6 @@ export class SharedProgress {
   /** Bound: the concurrent requests. */
   readonly #receiving = new Set<Promise<unknown>>();
 
-  get hasAdvanced(): boolean {
-    return this.#advances > 0;
-  }
-
   /** Awaits the receipt of a body. `isFurther` tells afterwards whether it has advanced its transfer. */
   async receive(body: Promise<void>, isFurther: () => boolean): Promise<void> {
     const counted = body.finally(() => {

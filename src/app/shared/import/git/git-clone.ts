@@ -99,10 +99,13 @@ export async function gitWithRemote(
   directory: string,
   { url, login }: Origin,
   args: readonly string[],
+  input = "",
 ): Promise<string> {
   const env = {
     ...(await authorityEnv(directory, url)),
-    ...(login === undefined ? {} : authorizationEnv(url, login)),
+    ...(login === undefined
+      ? {}
+      : authorizationEnv(url, await withPassword(directory, url, login))),
     // Traces the packets of the Git protocol. The dumb protocol has none.
     ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
   };
@@ -110,6 +113,7 @@ export async function gitWithRemote(
     const attempt = (): Promise<Buffer> =>
       git(directory, args, {
         env,
+        input,
         isTransient: (failure) => isTransient(url, failure),
         hoursMax: transferHoursMax,
       });
@@ -140,10 +144,22 @@ async function authorityEnv(directory: string, url: string): Promise<Record<stri
 
 /** Passes the password in the environment, because other users of this machine could read arguments. */
 const authorizationEnv = (url: string, login: Login): Readonly<Record<string, string>> => ({
-  GIT_CONFIG_COUNT: "1",
+  GIT_CONFIG_COUNT: "2",
   GIT_CONFIG_KEY_0: `http.${new URL(url).origin}/.extraHeader`,
   GIT_CONFIG_VALUE_0: `Authorization: ${authorizationOf(login)}`,
+  // If the server refuses that login, git would erase the one that the user has saved.
+  GIT_CONFIG_KEY_1: "credential.helper",
+  GIT_CONFIG_VALUE_1: "",
 });
+
+/** Asks git's credential helpers for the password of a user. A token in place of the name has none. */
+async function withPassword(directory: string, url: string, login: Login): Promise<Login> {
+  if (login.password !== "" || /\p{Cc}/u.test(login.user)) return login;
+  const input = `url=${url}\nusername=${login.user}\n\n`;
+  const output = await git(directory, ["credential", "fill"], { input, allowedExitCodes: [128] });
+  const [, password = ""] = /^password=(.*)$/m.exec(String(output)) ?? [];
+  return { ...login, password };
+}
 
 /** Clones a repository or updates its clone: all references except the stash, and every object that they need. */
 export async function syncClone(clone: string, origin: Origin): Promise<RemoteInfo> {

@@ -1,13 +1,9 @@
 // A source may change between two requests. By the dumb protocol, git also overlooks responses that fail or break off.
 
-import { isAbsolute } from "node:path";
-import { ArchiveClient, urlBelow } from "../http/archive-client.ts";
-import { savedLogin } from "../netrc.ts";
+import { readFile, rm } from "node:fs/promises";
+import { isAbsolute, join } from "node:path";
 import { TransientError } from "../source-error.ts";
-import { SourceSsrfGuard } from "../ssrf-guard.ts";
-import { gitOutput, gitWithRemote, type Origin, type RemoteInfo, stash } from "./git-clone.ts";
-
-const listBytesMax = 256 * 1024 * 1024;
+import { git, gitOutput, gitWithRemote, type Origin, type RemoteInfo, stash } from "./git-clone.ts";
 
 /** A file of a clone may not be as the source has it. */
 export class Doubt extends TransientError {
@@ -39,20 +35,22 @@ export async function confirmClone(
 const namesIn = (list: string): ReadonlySet<string> =>
   new Set(list.match(/refs\/[^\n]*/g)?.filter((name) => name !== stash && !name.endsWith("^{}")));
 
-/** Fetches the list with a client that notices a broken response. Git fetches it if that needs its own settings. */
+/** Returns the file `info/refs`, which git downloads with its own settings. `ls-remote` would drop a broken last line. */
 async function listReferences(clone: string, origin: Origin): Promise<string> {
-  const { url } = origin;
-  if (/^https?:/i.test(url)) {
-    const login = origin.login ?? (await savedLogin(url));
-    const web = new ArchiveClient(new SourceSsrfGuard({ url, login, also: [] }), {});
-    const document = await web
-      .fetchDocument(urlBelow(url, "info/refs"), listBytesMax)
-      .catch((error: unknown) => {
-        if (web.hasReceived && error instanceof TransientError)
-          throw new Doubt("info/refs", error.message);
-      })
-      .finally(() => web.close());
-    if (document) return document.bytes.toString();
-  }
-  return gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", url]);
+  const url = (await gitOutput(clone, ["ls-remote", "--get-url", "--", origin.url])).trim();
+  const helper = ["remote-http", url, url];
+  const canDownload =
+    /^https?:/i.test(url) &&
+    /^get$/m.test(String(await git(clone, helper, { input: "capabilities\n\n" })));
+  // Git has that command since 2.38.
+  if (!canDownload) return gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", origin.url]);
+  const file = join(clone, "listed");
+  // Git would resume an earlier download.
+  for (const path of [file, `${file}.temp`]) await rm(path, { force: true });
+  const address = `${url.replace(/\/*$/, "")}/info/refs?service=git-upload-pack`.replaceAll(
+    " ",
+    "%20",
+  );
+  await gitWithRemote(clone, origin, helper, `get ${address} listed\n\n`);
+  return readFile(file, "utf8");
 }

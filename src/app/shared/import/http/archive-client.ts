@@ -66,11 +66,6 @@ export class ArchiveClient {
     this.#waitMsMax = progress === undefined ? checkWaitMsMax : undefined;
   }
 
-  /** Whether the server has sent any bytes of a body. */
-  get hasReceived(): boolean {
-    return this.#transfers.hasAdvanced;
-  }
-
   /**
    * Runs `work` for several items at a time. The first error ends all requests of this client. It is thrown when the other
    * calls have ended, since they would otherwise write into the files of the next run.
