@@ -148,7 +148,7 @@ const authorizationEnv = (url: string, login: Login): Readonly<Record<string, st
   GIT_CONFIG_KEY_0: `http.${new URL(url).origin}/.extraHeader`,
   GIT_CONFIG_VALUE_0: `Authorization: ${authorizationOf(login)}`,
   // If the server refuses that login, git would erase the one that the user has saved.
-  GIT_CONFIG_KEY_1: "credential.helper",
+  GIT_CONFIG_KEY_1: `credential.${new URL(url).origin}.helper`,
   GIT_CONFIG_VALUE_1: "",
 });
 

@@ -2,6 +2,7 @@
 
 import { readFile, rm } from "node:fs/promises";
 import { isAbsolute, join } from "node:path";
+import { messageOf } from "../../../../core/base/index.ts";
 import { TransientError } from "../source-error.ts";
 import { git, gitOutput, gitWithRemote, type Origin, type RemoteInfo, stash } from "./git-clone.ts";
 
@@ -23,10 +24,16 @@ export async function confirmClone(
 ): Promise<void> {
   if (head !== undefined && !(await gitOutput(clone, ["rev-parse", "--quiet", "--verify", "HEAD"])))
     throw new Doubt("HEAD", "the source has changed its default branch meanwhile, or hides it");
-  if (!isDumb || isAbsolute(origin.url)) return;
-  const list = await listReferences(clone, origin);
   const fetched = namesIn(await gitOutput(clone, ["show-ref"]));
-  if (!["", "\n"].includes(list.slice(-1)) || namesIn(list).symmetricDifference(fetched).size > 0)
+  // The packets of a smart server show a cut, unless the response is empty, which passes for a dumb one.
+  if (isAbsolute(origin.url) || (!isDumb && fetched.size > 0)) return;
+  const listed = namesIn(
+    await gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", origin.url]),
+  );
+  if (
+    listed.symmetricDifference(fetched).size > 0 ||
+    (isDumb && (await endsWithinLine(clone, origin)))
+  )
     throw new Doubt("info/refs", "the source's list of references breaks off, or keeps changing");
   if (head === undefined && fetched.values().some((name) => name.startsWith("refs/heads/")))
     throw new Doubt("HEAD", "the source names no default branch that it has; it may be busy");
@@ -35,15 +42,15 @@ export async function confirmClone(
 const namesIn = (list: string): ReadonlySet<string> =>
   new Set(list.match(/refs\/[^\n]*/g)?.filter((name) => name !== stash && !name.endsWith("^{}")));
 
-/** Returns the file `info/refs`, which git downloads with its own settings. `ls-remote` would drop a broken last line. */
-async function listReferences(clone: string, origin: Origin): Promise<string> {
+/** Whether the file `info/refs` has a broken last line, which `ls-remote` drops. Git downloads it with its own settings. */
+async function endsWithinLine(clone: string, origin: Origin): Promise<boolean> {
   const url = (await gitOutput(clone, ["ls-remote", "--get-url", "--", origin.url])).trim();
   const helper = ["remote-http", url, url];
   const canDownload =
     /^https?:/i.test(url) &&
     /^get$/m.test(String(await git(clone, helper, { input: "capabilities\n\n" })));
   // Git has that command since 2.38.
-  if (!canDownload) return gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", origin.url]);
+  if (!canDownload) return false;
   const file = join(clone, "listed");
   // Git would resume an earlier download.
   for (const path of [file, `${file}.temp`]) await rm(path, { force: true });
@@ -51,6 +58,10 @@ async function listReferences(clone: string, origin: Origin): Promise<string> {
     " ",
     "%20",
   );
-  await gitWithRemote(clone, origin, helper, `get ${address} listed\n\n`);
-  return readFile(file, "utf8");
+  await gitWithRemote(clone, origin, helper, `get ${address} listed\n\n`).catch(
+    (error: unknown) => {
+      throw new Doubt("info/refs", messageOf(error));
+    },
+  );
+  return /[^\n]/.test((await readFile(file, "latin1")).slice(-1));
 }
