@@ -30,10 +30,10 @@ export async function confirmClone(
   const listed = namesIn(
     await gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", origin.url]),
   );
-  if (
-    listed.symmetricDifference(fetched).size > 0 ||
-    (isDumb && (await endsWithinLine(clone, origin)))
-  )
+  // A cache may have an older copy of the file, with fewer references. `ls-remote` bypasses it, but drops a broken line.
+  const file = isDumb ? await downloadList(clone, origin) : "";
+  const isWhole = ["", "\n"].includes(file.slice(-1)) && namesIn(file).isSubsetOf(fetched);
+  if (!isWhole || listed.symmetricDifference(fetched).size > 0)
     throw new Doubt("info/refs", "the source's list of references breaks off, or keeps changing");
   if (head === undefined && fetched.values().some((name) => name.startsWith("refs/heads/")))
     throw new Doubt("HEAD", "the source names no default branch that it has; it may be busy");
@@ -42,15 +42,15 @@ export async function confirmClone(
 const namesIn = (list: string): ReadonlySet<string> =>
   new Set(list.match(/refs\/[^\n]*/g)?.filter((name) => name !== stash && !name.endsWith("^{}")));
 
-/** Whether the file `info/refs` has a broken last line, which `ls-remote` drops. Git downloads it with its own settings. */
-async function endsWithinLine(clone: string, origin: Origin): Promise<boolean> {
+/** Returns the file `info/refs`, which git downloads with its own settings; an empty text if git cannot do that. */
+async function downloadList(clone: string, origin: Origin): Promise<string> {
   const url = (await gitOutput(clone, ["ls-remote", "--get-url", "--", origin.url])).trim();
   const helper = ["remote-http", url, url];
   const canDownload =
     /^https?:/i.test(url) &&
     /^get$/m.test(String(await git(clone, helper, { input: "capabilities\n\n" })));
   // Git has that command since 2.38.
-  if (!canDownload) return false;
+  if (!canDownload) return "";
   const file = join(clone, "listed");
   // Git would resume an earlier download.
   for (const path of [file, `${file}.temp`]) await rm(path, { force: true });
@@ -63,5 +63,5 @@ async function endsWithinLine(clone: string, origin: Origin): Promise<boolean> {
       throw new Doubt("info/refs", messageOf(error));
     },
   );
-  return /[^\n]/.test((await readFile(file, "latin1")).slice(-1));
+  return readFile(file, "utf8");
 }
