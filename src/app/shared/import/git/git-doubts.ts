@@ -22,20 +22,19 @@ export async function confirmClone(
   origin: Origin,
   { head, isDumb }: RemoteInfo,
 ): Promise<void> {
-  if (head !== undefined && !(await gitOutput(clone, ["rev-parse", "--quiet", "--verify", "HEAD"])))
+  const shown = await gitOutput(clone, ["show-ref", "--head"]);
+  if (head !== undefined && !/^\w+ HEAD$/m.test(shown))
     throw new Doubt("HEAD", "the source has changed its default branch meanwhile, or hides it");
-  const fetched = namesIn(await gitOutput(clone, ["show-ref"]));
+  const fetched = namesIn(shown);
   // The packets of a smart server show a cut, unless the response is empty, which passes for a dumb one.
   if (isAbsolute(origin.url) || (!isDumb && fetched.size > 0)) return;
-  const listed = namesIn(
-    await gitWithRemote(clone, origin, ["ls-remote", "--refs", "--", origin.url]),
-  );
+  const listed = namesIn(await gitWithRemote(clone, origin, ["ls-remote", "--", origin.url]));
   // A cache may have an older copy of the file, with fewer references. `ls-remote` bypasses it, but drops a broken line.
   const file = isDumb ? await downloadList(clone, origin) : "";
   const isWhole = ["", "\n"].includes(file.slice(-1)) && namesIn(file).isSubsetOf(fetched);
   if (!isWhole || listed.symmetricDifference(fetched).size > 0)
     throw new Doubt("info/refs", "the source's list of references breaks off, or keeps changing");
-  if (head === undefined && fetched.values().some((name) => name.startsWith("refs/heads/")))
+  if (head === undefined && fetched.size > 0)
     throw new Doubt("HEAD", "the source names no default branch that it has; it may be busy");
 }
 
