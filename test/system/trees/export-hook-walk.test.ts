@@ -23,7 +23,7 @@ describe("the copy that the hook of an export makes", () => {
 
   test("loses only what is taken down", async (t) => {
     const steps = await fc.sample(stepOf, {
-      numRuns: draws(20, 20, 300),
+      numRuns: draws(20, 40, 300),
       seed: seedOf("hook walk"),
     });
     const [tree, copy] = [at("www", "tree"), at("copy")];
