@@ -4,6 +4,7 @@ import { readdir, readFile, rename, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
+import { hasCode } from "../../../../core/base/index.ts";
 
 /** A repository with more packs than this gets its small ones merged. */
 const packsMax = 5;
@@ -72,7 +73,11 @@ export class PackHistory {
 
   /** Without a record, all packs are made anew. */
   static async open(file: string): Promise<PackHistory> {
-    return new PackHistory(file, await readFile(file, "utf8").catch(() => ""));
+    const text = await readFile(file, "utf8").catch((error: unknown) => {
+      if (!hasCode(error, "ENOENT")) throw error;
+      return "";
+    });
+    return new PackHistory(file, text);
   }
 
   /** Records that the packs of the last {@link plan} are published. */
