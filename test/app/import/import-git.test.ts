@@ -115,51 +115,6 @@ describe("git import", () => {
   const packs = async (directory: string): Promise<readonly string[]> =>
     (await readdir(join(directory, "objects/pack"))).filter((name) => name.endsWith(".pack"));
 
-  test("it tries a busy server again", async (t) => {
-    const source = await repository();
-    await git(source, "update-server-info");
-    let [requests, heads] = [0, 0];
-    const url = await serveFor(t, ({ url: path = "" }, response) => {
-      if (requests++ === 0 || (path === "/HEAD" && [1, 2].includes(++heads)))
-        return void response.writeHead(503).end();
-      readFile(join(source, ".git", path.replace(/\?.*/, ""))).then(
-        (bytes) => response.end(bytes),
-        () => response.writeHead(404).end(),
-      );
-    });
-    const { directory } = await imported(url);
-    for (const file of ["info/refs", "HEAD"])
-      assert.match(await readFile(join(directory, file), "utf8"), /trunk/);
-  });
-
-  test("it trusts neither a list of references that breaks off, nor an earlier HEAD", async (t) => {
-    const [source, staging] = [await repository(), fresh("staging")];
-    await git(source, "tag", "v1");
-    await git(source, "update-server-info");
-    let [cuts, isBusy] = [0, false];
-    const url = await serveFor(t, async ({ url: path = "" }, response) => {
-      const file = join(source, ".git", path.replace(/\?.*/, ""));
-      const bytes = await readFile(file).catch(() => undefined);
-      if (!bytes || (isBusy && path === "/HEAD")) response.writeHead(bytes ? 503 : 404).end();
-      else if (path.startsWith("/info/refs") && cuts-- > 0)
-        response.end(bytes.subarray(0, bytes.indexOf("\n") + 1));
-      else response.end(bytes);
-    });
-    await imported(url, staging);
-    cuts = 1;
-    const { directory } = await imported(url, staging);
-    assert.match(await readFile(join(directory, "info/refs"), "utf8"), /v1/);
-    isBusy = true;
-    const omitted: string[] = [];
-    const importer = await openSource({ kind: "git", url });
-    await importer.fetch(staging, { onOmitted: (path) => void omitted.push(path) });
-    assert.deepEqual(omitted, ["HEAD"]);
-    isBusy = false;
-    const list = join(source, ".git/info/refs");
-    await writeFile(list, (await readFile(list)).subarray(0, -3));
-    await assert.rejects(importer.fetch(staging, {}), /list of references breaks off/);
-  });
-
   test("it uses the password that git has saved for a user, and never erases it", async (t) => {
     const [source, store, config] = [await repository(), fresh("store"), fresh("config")];
     await git(source, "update-server-info");

@@ -1,5 +1,6 @@
 // One run of an import: fetches a source into its staging directory, publishes that, and deletes what is no longer needed.
 
+import { messageOf } from "../../../core/base/index.ts";
 import { PublishedFiles } from "../../shared/import/index.ts";
 import type { Comparison, ImportHooks } from "../changes/index.ts";
 import { overlayOf } from "../publish/index.ts";
@@ -66,13 +67,21 @@ function warnOfChangedVersions({ differences }: Comparison, { warn }: ImportRun)
 }
 
 async function publish(run: ImportRun, directory: string, hooks: ImportHooks): Promise<void> {
-  let isPublished = false;
+  const { source, staging } = run;
   try {
     await run.publish(directory, hooks);
-    isPublished = !run.isDryRun;
-  } finally {
-    await run.source[isPublished ? "onPublished" : "onNotPublished"]?.(run.staging);
+  } catch (error) {
+    await source.onNotPublished?.(staging);
+    throw error;
   }
+  if (run.isDryRun) return source.onNotPublished?.(staging);
+  await source
+    .onPublished?.(staging)
+    .catch((error: unknown) =>
+      run.warn?.(
+        `warning: the update is published, but the cache could not record that: ${messageOf(error)}`,
+      ),
+    );
 }
 
 /**

@@ -61,6 +61,8 @@ export async function openSource(
     case "rsync":
       return new RsyncSource(url);
     case "git":
+      // Git would print an invalid address with its password.
+      if (/^https?:.*@/is.test(url)) requireHttp(url);
       return new GitSource(url, login);
     case "http":
       return new HttpSource(createGuard({ url, login, also }));
@@ -96,15 +98,18 @@ function createGuard({
   login,
   also,
 }: ConstructorParameters<typeof SourceSsrfGuard>[0]): SourceSsrfGuard {
-  for (const address of [url, ...also])
-    if (!/^https?:$/.test(URL.canParse(address) ? new URL(address).protocol : ""))
-      throw new SourceError(
-        `${address.replace(/\/\/.*@/s, "//")} is not an HTTP address${address.includes("@") ? "; in a password, write / as %2F" : ""}`,
-      );
+  for (const address of [url, ...also]) requireHttp(address);
   // The paths of the files are appended to the address.
   if (/[?#]/.test(url))
     throw new SourceError(
       `the address of a source has no query or fragment; use ${url.replace(/[?#].*/s, "")}`,
     );
   return new SourceSsrfGuard({ url, login, also });
+}
+
+function requireHttp(address: string): void {
+  if (!/^https?:$/.test(URL.canParse(address) ? new URL(address).protocol : ""))
+    throw new SourceError(
+      `${address.replace(/\/\/.*@/s, "//")} is not an HTTP address${address.includes("@") ? "; in a password, write / as %2F" : ""}`,
+    );
 }

@@ -1,244 +1,157 @@
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, readdir, rename, rm } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
-import { run, transferHoursMax } from "../command.ts";
-import { authorizationOf, type Login } from "../login.ts";
-import { withRetries } from "../retries.ts";
-import { SourceError } from "../source-error.ts";
-import { isTransient, withAdvice } from "./git-failures.ts";
+import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { transferHoursMax } from "../command.ts";
+import { SourceError, TransientError } from "../source-error.ts";
+import { git, strictIndexOption } from "./git-command.ts";
+import { type Listing, readListing } from "./git-listing.ts";
 import { listPacks, packsToMerge } from "./git-packs.ts";
-
-/**
- * fsck errors in old objects that `git clone` accepts, and that many projects have in their history (git-fsck, "FSCK
- * MESSAGES"). Names and URLs that could make a client write or run something remain errors, as do damaged objects.
- */
-const ignoredFsckErrors = [
-  "badDate",
-  "badDateOverflow",
-  "badEmail",
-  "badName",
-  "badTimezone",
-  "duplicateEntries",
-  "missingAuthor",
-  "missingCommitter",
-  "missingEmail",
-  "missingNameBeforeEmail",
-  "missingSpaceBeforeDate",
-  "missingSpaceBeforeEmail",
-  "multipleAuthors",
-  "nulInCommit",
-  "nullSha1",
-  "treeNotSorted",
-  "zeroPaddedDate",
-  "zeroPaddedFilemode",
-] as const;
-
-/** Option with which `git index-pack` accepts the same objects as a fetch. */
-export const strictIndexOption: string = `--strict=${ignoredFsckErrors.map((fault) => `${fault}=ignore`).join(",")}`;
-
-/** Settings that a user's own configuration must not change. */
-const settings = [
-  // Keeps `git` from running a program named in an address.
-  "protocol.ext.allow=never",
-  // Prevents SSRF: a redirect might lead into the operator's network. The operator must update the URL of a moved
-  // repository.
-  "http.followRedirects=false",
-  // Ends a transfer that is silent for ten minutes.
-  "http.lowSpeedLimit=1",
-  "http.lowSpeedTime=600",
-  // Version 2 lets a writer request an object by its id.
-  "protocol.version=2",
-  "fetch.fsckObjects=true",
-  ...ignoredFsckErrors.map((fault) => `fetch.fsck.${fault}=ignore`),
-  // Every fetch is stored as a pack. `repack` merges them.
-  "fetch.unpackLimit=1",
-  "gc.auto=0",
-  "maintenance.auto=false",
-  // Other reference formats are not files that a client of the dumb protocol can read.
-  "init.defaultRefFormat=files",
-  "pack.packSizeLimit=0",
-  "repack.writeBitmaps=false",
-  // A reflog would keep objects that the source has dropped.
-  "core.logAllRefUpdates=false",
-].flatMap((setting) => ["-c", setting]);
-
-/** File in a clone to which git writes its packet trace. */
-const packetTraceFile = "packets";
+import { parseReferences } from "./git-references.ts";
+import { type Origin, Remote } from "./git-remote.ts";
 
 /** A working repository offers this reference like any other, although it holds uncommitted changes. */
-export const stash = "refs/stash";
+const stash = "refs/stash";
+const fetchFlags = ["--no-write-fetch-head", "--quiet"];
 
-/** A remote repository and its credentials. */
-export interface Origin {
-  readonly url: string;
-  readonly login: Login | undefined;
+/** Clones a repository or updates its clone: `HEAD`, all references except the stash, and every object that they need. */
+export function syncClone(clone: string, origin: Origin): Promise<Listing> {
+  return Remote.use(origin, clone, async (remote) => {
+    const listing = await readListing(remote);
+    const isNew = !(await isUsable(clone, listing));
+    if (isNew) await createClone(clone, remote, listing);
+    if (listing.references !== undefined) await copyReferences(clone, remote, listing.references);
+    else if (!isNew) await fetchReferences(clone, remote, listing);
+    if (existsSync(join(clone, "shallow"))) {
+      await rm(clone, { recursive: true, force: true });
+      throw new SourceError(
+        `${origin.url} is a shallow clone, without its older commits: run "git fetch --unshallow" there, or import the repository that it comes from`,
+      );
+    }
+    await git(clone, ["update-ref", "--no-deref", "-d", stash]);
+    await copyHead(clone, remote, listing);
+    return listing;
+  });
 }
 
-/** What `ls-remote` reveals about a remote. */
-export interface RemoteInfo {
-  /** The commit at `HEAD`, if there is one. */
-  readonly head: string | undefined;
-  /** Whether git copies its packs, as from a bundle or by the dumb protocol. It then neither chooses nor checks objects. */
-  readonly isDumb: boolean;
+/** The hash function of a source that has any commit. */
+function objectFormatOf({ head, references }: Listing): string | undefined {
+  const id = head ?? references?.values().next().value;
+  return id && (id.length === 40 ? "sha1" : "sha256");
 }
 
-/** Runs git in a clone. */
-export function git(
-  clone: string,
-  args: readonly string[],
-  options: Omit<Parameters<typeof run>[2] & object, "cwd"> = {},
-): Promise<Buffer> {
-  const env = { ...options.env, GIT_NO_REPLACE_OBJECTS: "1" };
-  // Git would take a repository above a damaged clone in its place, which may be the user's own.
-  const place = args[0] === "clone" ? [] : [`--git-dir=${clone}`];
-  return run("git", [...place, ...settings, ...args], { ...options, env, cwd: clone });
-}
-
-/** Runs git with a connection to the source. */
-export async function gitWithRemote(
-  directory: string,
-  { url, login }: Origin,
-  args: readonly string[],
-  input = "",
-): Promise<string> {
-  const env = {
-    ...(await authorityEnv(directory, url)),
-    ...(login === undefined
-      ? {}
-      : authorizationEnv(url, await withPassword(directory, url, login))),
-    // Traces the packets of the Git protocol. The dumb protocol has none.
-    ...(args[0] === "ls-remote" ? { GIT_TRACE_PACKET: join(directory, packetTraceFile) } : {}),
-  };
-  try {
-    const attempt = (): Promise<Buffer> =>
-      git(directory, args, {
-        env,
-        input,
-        isTransient: (failure) => isTransient(url, failure),
-        hoursMax: transferHoursMax,
-      });
-    // Git keeps nothing of an interrupted transfer.
-    return (await withRetries(attempt, { hasProgressed: () => false })).toString();
-  } catch (error) {
-    throw withAdvice(error);
-  }
-}
-
-/** Git does not read the usual variables for certificate authorities. Its own settings come first. */
-async function authorityEnv(directory: string, url: string): Promise<Record<string, string>> {
-  const env: Record<string, string> = {};
-  const { SSL_CERT_FILE: file, SSL_CERT_DIR: folder } = process.env;
-  for (const [value, setting] of [
-    [file, "CAInfo"],
-    [folder, "CAPath"],
-  ] as const) {
-    const own = `GIT_SSL_${setting.toUpperCase()}`;
-    if (!value || process.env[own] || !url.startsWith("https:")) continue;
-    const set = await git(directory, ["config", "--get-urlmatch", `http.ssl${setting}`, url], {
-      allowedExitCodes: [1],
-    });
-    if (set.length === 0) env[own] = resolve(value);
-  }
-  return env;
-}
-
-/** Passes the password in the environment, because other users of this machine could read arguments. */
-const authorizationEnv = (url: string, login: Login): Readonly<Record<string, string>> => ({
-  GIT_CONFIG_COUNT: "2",
-  GIT_CONFIG_KEY_0: `http.${new URL(url).origin}/.extraHeader`,
-  GIT_CONFIG_VALUE_0: `Authorization: ${authorizationOf(login)}`,
-  // If the server refuses that login, git would erase the one that the user has saved.
-  GIT_CONFIG_KEY_1: `credential.${new URL(url).origin}.helper`,
-  GIT_CONFIG_VALUE_1: "",
-});
-
-/** Asks git's credential helpers for the password of a user. A token in place of the name has none. */
-async function withPassword(directory: string, url: string, login: Login): Promise<Login> {
-  if (login.password !== "" || /\p{Cc}/u.test(login.user)) return login;
-  const input = `url=${url}\nusername=${login.user}\n\n`;
-  const output = await git(directory, ["credential", "fill"], { input, allowedExitCodes: [128] });
-  const [, password = ""] = /^password=(.*)$/m.exec(String(output)) ?? [];
-  return { ...login, password };
-}
-
-/** Clones a repository or updates its clone: all references except the stash, and every object that they need. */
-export async function syncClone(clone: string, origin: Origin): Promise<RemoteInfo> {
-  const exists = await isRepository(clone);
+async function isUsable(clone: string, listing: Listing): Promise<boolean> {
   // Earlier releases copied a repository on the same disk, without the objects that it borrows from others.
-  if (exists && !existsSync(join(clone, "objects/info/alternates"))) {
-    const all = "+refs/*:refs/*";
-    const flags = ["--prune", "--update-shallow", "--no-write-fetch-head", "--quiet"];
-    await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, all, `^${stash}`]);
-  } else await createClone(clone, origin);
-  if (existsSync(join(clone, "shallow"))) {
-    await rm(clone, { recursive: true, force: true });
-    throw new SourceError(
-      `${origin.url} is a shallow clone, without its older commits: run "git fetch --unshallow" there, or import the repository that it comes from`,
-    );
-  }
-  await git(clone, ["update-ref", "--no-deref", "-d", stash]);
-  return copyHead(clone, origin);
+  if (!existsSync(join(clone, "HEAD")) || existsSync(join(clone, "objects/info/alternates")))
+    return false;
+  // This prints nothing if a crash has left `HEAD` empty.
+  const output = await git(clone, ["rev-parse", "--show-object-format"], {
+    allowedExitCodes: [128],
+  });
+  const format = String(output).trim();
+  return format !== "" && format === (objectFormatOf(listing) ?? format);
 }
 
-/** A crash can leave `HEAD` empty. */
-async function isRepository(clone: string): Promise<boolean> {
-  if (!existsSync(join(clone, "HEAD"))) return false;
-  return (await git(clone, ["rev-parse", "--git-dir"], { allowedExitCodes: [128] })).length > 0;
-}
-
-/** Clones into a temporary directory first, so that an interrupted clone is never mistaken for a complete one. */
-async function createClone(clone: string, origin: Origin): Promise<void> {
+/**
+ * Clones into a temporary directory first, so that an interrupted clone is never mistaken for a complete one. If the
+ * listing has the references, the clone begins empty, and keeps the objects of an interrupted transfer.
+ */
+async function createClone(clone: string, remote: Remote, listing: Listing): Promise<void> {
   await rm(clone, { recursive: true, force: true });
-  await mkdir(dirname(clone), { recursive: true });
-  const temporary = await mkdtemp(join(dirname(clone), "git-"));
-  try {
+  const temporary = join(remote.scratch, "clone");
+  if (listing.references === undefined) {
     // A plain copy would lack the borrowed objects, skip all checks, and include everything that the source has
     // dropped.
-    const flags = ["--mirror", "--no-local", "--quiet"];
-    await gitWithRemote(temporary, origin, [
-      "clone",
-      ...flags,
-      "--",
-      origin.url,
-      join(temporary, "clone"),
-    ]);
-    // A concurrent check on this host may have finished first. Its clone is just as good.
-    await rename(join(temporary, "clone"), clone).catch((error: unknown) => {
-      if (!existsSync(join(clone, "HEAD"))) throw error;
-    });
-  } finally {
-    await rm(temporary, { recursive: true, force: true });
+    const args = ["clone", "--mirror", "--no-local", "--quiet", "--", remote.url, temporary];
+    requireSameProtocol(await remote.runTraced(args), listing);
+  } else {
+    await mkdir(temporary);
+    const format = objectFormatOf(listing) ?? "sha1";
+    await git(temporary, ["init", "--bare", "--quiet", `--object-format=${format}`]);
   }
+  // A concurrent check on this host may have finished first. Its clone is just as good.
+  await rename(temporary, clone).catch((error: unknown) => {
+    if (!existsSync(join(clone, "HEAD"))) throw error;
+  });
+}
+
+async function fetchReferences(clone: string, remote: Remote, listing: Listing): Promise<void> {
+  const flags = ["--prune", "--update-shallow", ...fetchFlags];
+  const args = ["fetch", ...flags, "--", remote.url, "+refs/*:refs/*", `^${stash}`];
+  requireSameProtocol(await remote.runTraced(args, { clone }), listing);
+}
+
+async function copyReferences(
+  clone: string,
+  remote: Remote,
+  listed: ReadonlyMap<string, string>,
+): Promise<void> {
+  const wanted = new Map(listed);
+  wanted.delete(stash);
+  const present = await listReferences(clone);
+  const changed = [...wanted].filter(([name, id]) => present.get(name) !== id);
+  await fetchObjects(
+    clone,
+    remote,
+    changed.map(([, id]) => id),
+  );
+  const deleted = [...present.keys()].filter((name) => !wanted.has(name));
+  // Deletions come first, since `a/b` may take the place of `a`.
+  for (const commands of [
+    deleted.map((name) => `delete ${name}\0\0`),
+    changed.map(([name, id]) => `update ${name}\0${id}\0\0`),
+  ]) {
+    const input = Buffer.from(commands.join(""), "latin1");
+    await git(clone, ["update-ref", "--no-deref", "--stdin", "-z"], { input });
+  }
+}
+
+/** Git takes an empty response of a smart server for the list of an empty repository. */
+function requireSameProtocol({ isSmart }: { readonly isSmart: boolean }, listing: Listing): void {
+  if (isSmart === listing.isDumb)
+    throw new TransientError("git: the source has sent an empty response; import again later");
+}
+
+/** Name → object, read as Latin-1. A name with the suffix `^{}` maps to the object that an annotated tag leads to. */
+export async function listReferences(
+  clone: string,
+  ...flags: readonly "--dereference"[]
+): Promise<ReadonlyMap<string, string>> {
+  // Without any reference, the exit code is 1.
+  const listed = await git(clone, ["show-ref", ...flags], { allowedExitCodes: [1] });
+  return parseReferences(listed.toString("latin1"), " ");
+}
+
+/** Fetches objects by their ids, with all that they need. */
+export async function fetchObjects(
+  clone: string,
+  remote: Remote,
+  ids: readonly string[],
+): Promise<void> {
+  if (ids.length === 0) return;
+  const input = [...new Set(ids)].map((id) => `${id}\n`).join("");
+  await remote.run(["fetch", ...fetchFlags, "--no-tags", "--stdin", "--", remote.url], {
+    clone,
+    input,
+  });
 }
 
 /** Gives the clone the `HEAD` of the source. */
-async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
-  await rm(join(clone, packetTraceFile), { force: true });
-  const output = await gitWithRemote(clone, origin, [
-    "ls-remote",
-    "--symref",
-    "--",
-    origin.url,
-    "HEAD",
-  ]);
-  const isDumb = !existsSync(join(clone, packetTraceFile));
-  const [, branch] = /^ref: (refs\/[^\t]+)\tHEAD$/m.exec(output) ?? [];
-  const [, head] = /^([0-9a-f]+)\tHEAD$/m.exec(output) ?? [];
-  if (branch !== undefined) await git(clone, ["symbolic-ref", "HEAD", branch]);
-  else if (head !== undefined) {
-    // The commit need not be on any branch.
-    const flags = ["--no-write-fetch-head", "--quiet"];
-    await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
+async function copyHead(clone: string, remote: Remote, { head, branch }: Listing): Promise<void> {
+  const file = join(clone, "HEAD");
+  // `git symbolic-ref` would take the name as an argument, which must be UTF-8.
+  const setBranch = async (name: string): Promise<void> => {
+    await writeFile(join(remote.scratch, "branch"), `ref: ${name}\n`, "latin1");
+    await rename(join(remote.scratch, "branch"), file);
+  };
+  if (head !== undefined && !(await listReferences(clone)).has(branch ?? "")) {
+    // The commit is on no branch, or on one that the source hides or has just renamed.
+    await fetchObjects(clone, remote, [head]);
     await git(clone, ["update-ref", "--no-deref", "HEAD", head]);
-  } else if (!(await gitOutput(clone, ["symbolic-ref", "--quiet", "HEAD"])))
+  } else if (branch !== undefined) await setBranch(branch);
+  else if (!(await readFile(file, "latin1")).startsWith("ref: "))
     // The source has left the commit of an earlier run.
-    await git(clone, ["symbolic-ref", "HEAD", "refs/heads/master"]);
-  return { head, isDumb };
+    await setBranch("refs/heads/master");
 }
-
-/** Runs a command that fails with exit code 1 if it has nothing to print. */
-export const gitOutput = async (clone: string, args: readonly string[]): Promise<string> =>
-  String(await git(clone, args, { allowedExitCodes: [1] }));
 
 /**
  * Checks a pack that came by the dumb protocol. Removes the clone if the pack is invalid, so that a repaired source is

@@ -1,4 +1,4 @@
-import { git } from "./git-clone.ts";
+import { git } from "./git-command.ts";
 
 /** Maximum number of URLs that a note lists. */
 const listedMax = 5;
