@@ -139,6 +139,18 @@ describe("git import", () => {
     assert.equal(await readFile(store, "utf8"), saved);
   });
 
+  test("the user's settings of git do not change what is published", async (t) => {
+    const [source, config] = [await repository(), fresh("config")];
+    await git(source, "update-ref", "refs/pull/1/head", "HEAD");
+    const refspec = "+refs/pull/*/head:refs/remotes/origin/pr/*";
+    await writeFile(config, `[remote "origin"]\nfetch = ${refspec}\n[pack]\nindexVersion = 1\n`);
+    process.env["GIT_CONFIG_GLOBAL"] = config;
+    t.after(() => delete process.env["GIT_CONFIG_GLOBAL"]);
+    const now = await imported(source);
+    assert.doesNotMatch(await readFile(join(now.directory, "info/refs"), "utf8"), /origin/);
+    assert.deepEqual(await now.witness(), []);
+  });
+
   test("the published packs share their bytes with the clone", async () => {
     const packs = join((await imported(await repository())).directory, "objects/pack");
     const links = readdirSync(packs).map((name) => statSync(join(packs, name)).nlink);
@@ -370,6 +382,8 @@ describe("git import", () => {
     const staging = fresh("staging");
     await must("git", ["init", "-q", "--bare", join(staging, "clone")]);
     await put(join(staging, "git-1a2b3c/clone/HEAD"), "ref: refs/heads/trunk\n");
+    for (const lock of ["packed-refs.lock", "packed-refs.new", "refs/heads/trunk.lock"])
+      await put(join(staging, "clone", lock), "");
     const { directory } = await imported(source, staging);
     assert.deepEqual((await readdir(staging)).sort(), ["clone", "packs", "repository"]);
     const [pack = ""] = await packs(directory);

@@ -48,7 +48,7 @@ describe("an import whose local files are damaged", () => {
     assert.deepEqual(readFileSync(at("cloned/large")), readFileSync(at("git/large")));
   });
 
-  test("publishes no branch that was deleted after a dry run", async () => {
+  test("publishes no deleted branch that only a dry run has seen, or that was removed from the tree", async () => {
     const git = async (...args: string[]) =>
       (
         await runTool("git", [
@@ -63,15 +63,18 @@ describe("an import whose local files are damaged", () => {
       ).stdout.trim();
     const args = ["import", "git", at("git"), "repo", "--cache", at("git-cache")];
     const commit = await git("commit-tree", "-m", "private", "-p", "HEAD", "HEAD^{tree}");
-    await git("branch", "private", commit);
-    await net().must(...args, "--dry-run");
-    await git("branch", "-D", "private");
-    await net().must(...args);
-    await net().must("get", "repo", at("served"));
-    const indices = globSync(at("served/objects/pack/*.idx"));
-    assert.ok(indices.length > 0 && commit.length >= 40);
-    for (const index of indices)
-      assert.ok(!readFileSync(index).includes(Buffer.from(commit, "hex")));
+    for (const flags of [["--dry-run"], []]) {
+      await git("branch", "private", commit);
+      await net().must(...args, ...flags);
+      await git("branch", "-D", "private");
+      if (flags.length === 0) await net().must("rm", "repo/objects", "--max-delete", "100%");
+      await net().must(...args);
+      await net().must("get", "repo", at(`served${flags}`));
+      const indices = globSync(at(`served${flags}/objects/pack/*.idx`));
+      assert.ok(indices.length > 0 && commit.length >= 40);
+      for (const index of indices)
+        assert.ok(!readFileSync(index).includes(Buffer.from(commit, "hex")));
+    }
   });
 
   test("does not touch a git repository around a damaged clone", async () => {

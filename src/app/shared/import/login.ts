@@ -7,22 +7,29 @@ export interface Login {
   readonly password: string;
 }
 
+/** A password, or for HTTP any login, since a token may take the place of the user. */
+const secretInAddress = /:\/\/[^/]*:[^/]*@|https?:\/\/[^/]*@/i;
+
 /**
- * Separates user and password from a URL, as in `https://user:password@host/`. Throws {@link SourceError} for a
- * password in a URL that is not HTTP; rsync takes it from the environment.
+ * Separates user and password from a URL, as in `https://user:password@host/`. Throws {@link SourceError} for any other
+ * address in which some program may find a secret; rsync takes its password from the environment.
  */
 export function withoutLogin(
   kind: SourceKind,
   address: string,
 ): { readonly url: string; readonly login?: Login } {
-  const url = URL.canParse(address) ? new URL(address) : undefined;
-  const isHttp = url !== undefined && /^https?:$/.test(url.protocol);
-  if (url === undefined || url.password === "") {
-    if (!isHttp || url.username === "") return { url: address };
-  } else if (!isHttp)
+  // In `DOMAIN\user`, `URL` would take the backslash for a slash, unlike git and curl.
+  const url = URL.parse(address.replace(/\/\/[^/]*@/, (text) => text.replaceAll("\\", "%5C")));
+  const isHttp = url !== null && /^https?:$/.test(url.protocol);
+  const isAmbiguous = /\/\/[^/]*[?#][^/]*@/.test(address);
+  if (!isHttp || isAmbiguous || url.username + url.password === "") {
+    if (!url?.password && !secretInAddress.test(address)) return { url: address };
     throw new SourceError(
-      `the address of this ${kind} source has a password, which others could read; leave it out${kind === "rsync" ? ", and set RSYNC_PASSWORD" : ""}`,
+      /^https?:/i.test(address)
+        ? `the address of this ${kind} source is invalid; in a user or password, write # as %23, ? as %3F and / as %2F`
+        : `the address of this ${kind} source has a password, which others could read; leave it out${kind === "rsync" ? ", and set RSYNC_PASSWORD" : ""}`,
     );
+  }
   const login = { user: decodeComponent(url.username), password: decodeComponent(url.password) };
   url.username = "";
   url.password = "";

@@ -49,7 +49,10 @@ const settings = [
   // Other reference formats are not files that a client of the dumb protocol can read.
   "init.defaultRefFormat=files",
   "pack.packSizeLimit=0",
+  "pack.indexVersion=2",
   "repack.writeBitmaps=false",
+  // The user's settings for `origin` could add references.
+  "clone.defaultRemoteName=smalti-source",
   // A reflog would keep objects that the source has dropped.
   "core.logAllRefUpdates=false",
 ].flatMap((setting) => ["-c", setting]);

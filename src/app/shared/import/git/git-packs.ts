@@ -58,10 +58,18 @@ export function packsToMerge(packs: readonly Pack[]): readonly Pack[] {
   return smallest.slice(0, count);
 }
 
+interface Row {
+  readonly name: string;
+  readonly listedMs: number;
+}
+
+const textOf = (rows: readonly Row[]): string =>
+  rows.map(({ name, listedMs }) => `${name} ${listedMs}\n`).join("");
+
 /** The packs that imports have published, and when the list of packs last named each. */
 export class PackHistory {
   readonly #file: string;
-  readonly #rows: readonly { readonly name: string; readonly listedMs: number }[];
+  readonly #rows: readonly Row[];
 
   private constructor(file: string, text: string) {
     this.#file = file;
@@ -87,6 +95,13 @@ export class PackHistory {
 
   readonly has = (name: string): boolean => this.#rows.some((row) => row.name === name);
 
+  /** Removes packs from the stored record. Returns whether it had any of them. */
+  async forget(names: readonly string[]): Promise<boolean> {
+    if (!names.some(this.has)) return false;
+    await writeFile(this.#file, textOf(this.#rows.filter(({ name }) => !names.includes(name))));
+    return true;
+  }
+
   /**
    * Returns the packs to publish: the `current` ones, and those merged recently. A client of the dumb protocol reads the
    * list of packs first, and fetches them one by one.
@@ -97,8 +112,7 @@ export class PackHistory {
       .sort((a, b) => b.listedMs - a.listedMs)
       .slice(0, mergedKeptMax);
     const rows = [...current.map((name) => ({ name, listedMs: nowMs })), ...merged];
-    const text = rows.map(({ name, listedMs }) => `${name} ${listedMs}\n`).join("");
-    await writeFile(`${this.#file}.planned`, text);
+    await writeFile(`${this.#file}.planned`, textOf(rows));
     return rows.map(({ name }) => name);
   }
 }

@@ -80,10 +80,13 @@ export class GitSource implements Source {
   }
 
   async recheck(work: string, paths: Iterable<string>): Promise<boolean> {
-    let isDamaged = false;
-    for (const path of paths)
-      isDamaged = (await discardIfDamaged(work, join("repository", path))) || isDamaged;
-    return isDamaged;
+    const files = [...paths].filter(isPackFile);
+    // The tree lacks these packs, so they may have objects that it has never had, or that were removed from it.
+    const names = files.map((path) => parse(path).name);
+    let isOutdated = await (await PackHistory.open(join(work, "packs"))).forget(names);
+    for (const path of files)
+      isOutdated = (await discardIfDamaged(work, join("repository", path))) || isOutdated;
+    return isOutdated;
   }
 
   witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
@@ -91,9 +94,10 @@ export class GitSource implements Source {
   }
 }
 
-/** An interrupted transfer leaves a part of a clone or of a pack, or a mark that keeps git from rewriting a pack. */
+/** An interrupted git leaves a part of a clone or of a pack, locks, or a mark that keeps it from rewriting a pack. */
 async function removeUnfinished(work: string): Promise<void> {
-  for (const path of globSync(["git-*", "clone/objects/pack/{tmp_*,*.keep}"], { cwd: work }))
+  const inClone = ["objects/pack/{tmp_*,*.keep}", "*.lock", "refs/**/*.lock", "packed-refs.new"];
+  for (const path of globSync(["git-*", ...inClone.map((one) => `clone/${one}`)], { cwd: work }))
     await rm(join(work, path), { recursive: true, force: true });
 }
 
