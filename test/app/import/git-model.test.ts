@@ -1,11 +1,19 @@
 // Tier: ci
-// A repository changes between imports, dry runs and interrupted fetches. An import must publish its references, its
-// default branch and their objects, and no object that none of the imports has needed.
+// A repository changes between imports, dry runs, interrupted fetches and damage to the cache. An import must publish its
+// references, its default branch and their objects, and no object that none of the imports has needed.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  globSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { test } from "node:test";
 import * as fc from "fast-check";
 import { openSource } from "../../../src/app/shared/import/index.ts";
@@ -22,6 +30,8 @@ class Story {
   readonly #url: string;
   /** The objects that the references had at some import. */
   #needed = new Set<string>();
+  /** Path → content, of the packs and indices in the tree. */
+  #published = new Map<string, string>();
   #count = 0;
 
   constructor(work: string, url: string) {
@@ -83,12 +93,46 @@ class Story {
   async interrupt(): Promise<void> {
     await this.dryRun();
     for (const pack of globSync(join(this.#staging, "clone/objects/pack/*.pack")))
-      writeFileSync(pack.replace(/pack$/, "keep"), "");
+      for (const suffix of ["keep", "pack.temp"]) writeFileSync(pack.replace(/pack$/, suffix), "");
+  }
+
+  get files(): string[] {
+    return globSync("{clone,repository}/**", { cwd: this.#staging, withFileTypes: true })
+      .filter((entry) => entry.isFile() && !entry.parentPath.endsWith("hooks"))
+      .map((entry) => resolve(this.#staging, entry.parentPath, entry.name))
+      .sort();
+  }
+
+  /** A cleanup or a crash removes, empties or overwrites one file of the cache. */
+  damage(choice: number): void {
+    const { files } = this;
+    const file = files[Math.floor(choice / 3) % files.length];
+    if (file === undefined) return;
+    chmodSync(file, 0o644);
+    if (choice % 3 === 0) rmSync(file);
+    else writeFileSync(file, Buffer.alloc(choice % 3 === 1 ? 0 : statSync(file).size));
   }
 
   async publish(): Promise<void> {
     const tree = await this.dryRun();
-    await (await openSource({ kind: "git", url: this.#url })).onPublished?.(this.#staging);
+    const source = await openSource({ kind: "git", url: this.#url });
+    const packs = (): Map<string, string> =>
+      new Map(
+        globSync("objects/pack/*", { cwd: tree }).map((path) => [
+          path,
+          readFileSync(join(tree, path), "hex"),
+        ]),
+      );
+    const uploads = [...packs()].filter(([path, bytes]) => this.#published.get(path) !== bytes);
+    if (
+      await source.recheck?.(
+        this.#staging,
+        uploads.map(([path]) => path),
+      )
+    )
+      await this.dryRun();
+    await source.onPublished?.(this.#staging);
+    this.#published = packs();
     const read = (path: string): string => readFileSync(join(tree, path), "utf8");
     const objectsIn = (indices: readonly string[]): Set<string> =>
       new Set(
@@ -100,6 +144,7 @@ class Story {
     this.#needed = this.#needed.union(needed);
     const listed = read("objects/info/packs").match(/pack-\w+/g) ?? [];
     const current = objectsIn(listed.map((name) => join(tree, `objects/pack/${name}.idx`)));
+    for (const name of listed) this.#git(`verify-pack ${join(tree, `objects/pack/${name}.pack`)}`);
     assert.deepEqual([...needed.difference(current)], [], "objects are missing");
     const all = objectsIn(globSync(join(tree, "objects/pack/*.idx")));
     assert.deepEqual([...all.difference(this.#needed)], [], "objects have leaked");
@@ -120,6 +165,8 @@ const changes = [
 const round = fc.tuple(
   fc.array(fc.constantFrom(...changes), { minLength: 2, maxLength: 4 }),
   fc.constantFrom("publish", "dryRun", "interrupt"),
+  // Which file to damage, and how. The source then stays as it is for one import.
+  fc.option(fc.noBias(fc.nat()), { freq: 2 }),
 );
 
 for (const protocol of ["smart", "dumb"])
@@ -129,13 +176,36 @@ for (const protocol of ["smart", "dumb"])
     const upstream = await Upstream.open(base);
     t.after(() => upstream.close().finally(() => rmSync(base, { recursive: true })));
     const stories = await fc.sample(fc.array(round, { minLength: 8, maxLength: 8 }), {
-      numRuns: draws(1, 4, 60),
+      numRuns: draws(1, 2, 40),
       seed: seedOf("git model"),
     });
     for (const rounds of stories) {
       const work = mkdtempSync(join(base, "story-"));
       const root = protocol === "dumb" ? upstream.url + work.slice(base.length) : work;
       const story = new Story(work, `${root}/source/.git`);
-      for (const step of [...rounds.flat(2), "publish"] as const) await story[step]();
+      for (const [steps, last, damage] of rounds) {
+        for (const step of [...steps, last]) await story[step]();
+        if (damage === null) continue;
+        story.damage(damage);
+        await story.publish();
+      }
+      await story.publish();
     }
   });
+
+test("damage to any one file of the cache does not reach the tree", async (t) => {
+  needTools("git");
+  const work = mkdtempSync(join(tmpdir(), "smalti-git-model-"));
+  t.after(() => rmSync(work, { recursive: true }));
+  const story = new Story(work, join(work, "source"));
+  await story.publish();
+  for (let choice = 0; choice < 3 * story.files.length; choice += draws(7, 2, 1)) {
+    // With two packs, one can be lost while the references still lead to commits.
+    if (globSync(join(work, "staging/clone/objects/pack/*.pack")).length < 2) {
+      story.commit();
+      await story.publish();
+    }
+    story.damage(choice);
+    await story.publish();
+  }
+});

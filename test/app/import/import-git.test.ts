@@ -1,6 +1,6 @@
 // Tier: ci
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { readdirSync, statSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { createServer, type RequestListener } from "node:http";
@@ -356,6 +356,15 @@ describe("git import", () => {
         await put(join(old, path), await readFile(file));
     assert.ok([...(await scanDirectory(old)).keys()].some((path) => /^objects\/..\//.test(path)));
     assert.deepEqual(await refused(old, bare), []);
+    const large = Buffer.concat([Buffer.from("blob 100000\0"), randomBytes(100_000)]);
+    const id = createHash("sha1").update(large).digest("hex");
+    await put(join(bare, "objects", id.slice(0, 2), id.slice(2)), deflateSync(large));
+    await git(bare, "tag", "large", id);
+    const [padded, path] = [fresh("published"), `objects/${id.slice(0, 2)}/${id.slice(2)}`];
+    for (const trailer of ["", "more"]) {
+      await put(join(padded, path), Buffer.concat([deflateSync(large), Buffer.from(trailer)]));
+      assert.deepEqual(await refused(padded, bare), trailer ? [path] : []);
+    }
   });
 
   test("a source that speaks the dumb protocol is checked too, and keeps its branch", async () => {
@@ -385,7 +394,12 @@ describe("git import", () => {
     for (const lock of ["packed-refs.lock", "packed-refs.new", "refs/heads/trunk.lock"])
       await put(join(staging, "clone", lock), "");
     const { directory } = await imported(source, staging);
-    assert.deepEqual((await readdir(staging)).sort(), ["clone", "packs", "repository"]);
+    assert.deepEqual((await readdir(staging)).sort(), [
+      "clone",
+      "fingerprint",
+      "packs",
+      "repository",
+    ]);
     const [pack = ""] = await packs(directory);
     // Where hard links do not work, the pack is a copy.
     await rm(join(directory, "objects/pack", pack));

@@ -27,6 +27,10 @@ test("a password that would be recorded is refused", () => {
   assert.throws(() => withoutLogin("rsync", "rsync://user:word@host/m"), /RSYNC_PASSWORD/);
 });
 
+test("a password that begins with a slash is refused", () => {
+  assert.throws(() => withoutLogin("git", "https://user:/word@host/r"), /and \/ as %2F/);
+});
+
 test("a user may be named with a Windows domain", () => {
   assert.deepEqual(withoutLogin("git", "https://CORP\\bob:a\\b@git.example/p.git"), {
     url: "https://git.example/p.git",

@@ -10,6 +10,9 @@ export interface Login {
 /** A password, or for HTTP any login, since a token may take the place of the user. */
 const secretInAddress = /:\/\/[^/]*:[^/]*@|https?:\/\/[^/]*@/i;
 
+/** A login with a character that ends the host, so that a part of it would be taken for the host. */
+const ambiguousLogin = /:\/\/[^/]*([?#][^/]*|:\/.*)@/s;
+
 /**
  * Separates user and password from a URL, as in `https://user:password@host/`. Throws {@link SourceError} for any other
  * address in which some program may find a secret; rsync takes its password from the environment.
@@ -21,9 +24,9 @@ export function withoutLogin(
   // In `DOMAIN\user`, `URL` would take the backslash for a slash, unlike git and curl.
   const url = URL.parse(address.replace(/\/\/[^/]*@/, (text) => text.replaceAll("\\", "%5C")));
   const isHttp = url !== null && /^https?:$/.test(url.protocol);
-  const isAmbiguous = /\/\/[^/]*[?#][^/]*@/.test(address);
+  const isAmbiguous = ambiguousLogin.test(address);
   if (!isHttp || isAmbiguous || url.username + url.password === "") {
-    if (!url?.password && !secretInAddress.test(address)) return { url: address };
+    if (!url?.password && !isAmbiguous && !secretInAddress.test(address)) return { url: address };
     throw new SourceError(
       /^https?:/i.test(address)
         ? `the address of this ${kind} source is invalid; in a user or password, write # as %23, ? as %3F and / as %2F`

@@ -43,12 +43,10 @@ async function isUsable(clone: string, listing: Listing): Promise<boolean> {
   // Earlier releases copied a repository on the same disk, without the objects that it borrows from others.
   if (!existsSync(join(clone, "HEAD")) || existsSync(join(clone, "objects/info/alternates")))
     return false;
-  // This prints nothing if a crash has left `HEAD` empty.
-  const output = await git(clone, ["rev-parse", "--show-object-format"], {
-    allowedExitCodes: [128],
-  });
-  const format = String(output).trim();
-  return format !== "" && format === (objectFormatOf(listing) ?? format);
+  // A crash can leave `HEAD` or `config` empty.
+  const args = ["rev-parse", "--is-bare-repository", "--show-object-format"];
+  const [isBare, format] = String(await git(clone, args, { allowedExitCodes: [128] })).split("\n");
+  return isBare === "true" && format === (objectFormatOf(listing) ?? format);
 }
 
 /**

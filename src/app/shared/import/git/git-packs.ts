@@ -22,7 +22,11 @@ interface Pack {
 /** Returns the packs of a bare repository. */
 export async function listPacks(repository: string): Promise<readonly Pack[]> {
   const directory = join(repository, "objects/pack");
-  const files = (await readdir(directory)).filter((file) => /^pack-[0-9a-f]+\.pack$/.test(file));
+  const all = new Set(await readdir(directory));
+  // Git ignores a pack without an index.
+  const files = [...all].filter(
+    (file) => /^pack-[0-9a-f]+\.pack$/.test(file) && all.has(file.replace(".pack", ".idx")),
+  );
   return Promise.all(
     files.sort().map(async (file) => ({
       name: file.replace(".pack", ""),

@@ -3,9 +3,8 @@
 
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream, existsSync } from "node:fs";
-import { cp, mkdtemp, open, readFile, rm } from "node:fs/promises";
+import { cp, mkdtemp, open, readFile, rm, stat } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
-import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createInflate } from "node:zlib";
 import { sha256Of } from "../files.ts";
@@ -189,24 +188,24 @@ async function checkLooseObject(path: string, context: CheckContext): Promise<re
   const id = path.split("/").slice(1).join("");
   const hash = createHash(id.length === 40 ? "sha1" : "sha256");
   // Streamed, because a small file can inflate to a huge object.
-  const file = createReadStream(await context.content.file(path));
-  const isValid = await hashInflated(file, hash).catch(() => false);
+  const isValid = await hashInflated(await context.content.file(path), hash).catch(() => false);
   if (!isValid || hash.digest("hex") !== id)
     return [{ path, why: "its content does not match its name" }];
   return (await sourceHasObjects([id], context)) ? [] : [missingAtSource(path)];
 }
 
-/** Hashes an inflated stream. Returns false if it is longer than any object may be; rejects invalid data. */
-async function hashInflated(compressed: Readable, hash: Hash): Promise<boolean> {
+/** Hashes an inflated file. Returns false if it is longer than any object may be, or has bytes after the object. */
+async function hashInflated(file: string, hash: Hash): Promise<boolean> {
+  const inflate = createInflate();
   let length = 0;
-  await pipeline(compressed, createInflate(), async (pieces: AsyncIterable<Buffer>) => {
+  await pipeline(createReadStream(file), inflate, async (pieces: AsyncIterable<Buffer>) => {
     for await (const piece of pieces) {
       length += piece.length;
       if (length > looseBytesMax) return;
       hash.update(piece);
     }
   });
-  return length <= looseBytesMax;
+  return length <= looseBytesMax && inflate.bytesWritten === (await stat(file)).size;
 }
 
 /**

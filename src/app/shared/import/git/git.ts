@@ -1,13 +1,21 @@
-import { existsSync, globSync } from "node:fs";
-import { cp, link, mkdir, readdir, readFile, rm, stat } from "node:fs/promises";
-import { dirname, join, parse, relative, resolve } from "node:path";
+import { existsSync } from "node:fs";
+import { cp, link, mkdir, readFile, rm, stat } from "node:fs/promises";
+import { dirname, join, parse, resolve } from "node:path";
 import type { Login } from "../login.ts";
 import type { Claim, ImportProgress, Mismatch, Source, UpdateContent } from "../source.ts";
 import { SourceError } from "../source-error.ts";
 import { prune } from "../staging.ts";
+import {
+  discardIfDamaged,
+  isPackFile,
+  listFiles,
+  removeUnfinished,
+  requireIntact,
+  withClone,
+} from "./git-cache.ts";
 import { checkPack, packClone, syncClone } from "./git-clone.ts";
 import { findExternalContent } from "./git-notes.ts";
-import { hasValidChecksum, listPacks, PackHistory } from "./git-packs.ts";
+import { listPacks, PackHistory } from "./git-packs.ts";
 import { parseReferences } from "./git-references.ts";
 import type { Origin } from "./git-remote.ts";
 import { checkClaims } from "./git-witness.ts";
@@ -31,23 +39,11 @@ export class GitSource implements Source {
     this.#origin = { url: existsSync(url) ? resolve(url) : url, login };
   }
 
-  async fetch(work: string, progress: ImportProgress): Promise<string> {
-    const clone = resolve(work, "clone");
-    const hadClone = existsSync(clone);
-    try {
-      return await this.#stage(work, progress);
-    } catch (error) {
-      for (const path of globSync("clone/objects/pack/pack-*.{pack,idx}", { cwd: work }))
-        if (await discardIfDamaged(work, path)) break;
-      // The clone of an earlier run was unusable, so a new one may succeed.
-      if (!hadClone || existsSync(clone)) throw error;
-      return this.#stage(work, progress);
-    }
+  fetch(work: string, progress: ImportProgress): Promise<string> {
+    return withClone(work, (clone) => this.#stage(work, clone, progress));
   }
 
-  async #stage(work: string, progress: ImportProgress): Promise<string> {
-    const clone = resolve(work, "clone");
-    await removeUnfinished(work);
+  async #stage(work: string, clone: string, progress: ImportProgress): Promise<string> {
     const { isDumb, head } = await syncClone(clone, this.#origin);
     await removeUnfinished(work);
     // A fetched pack may have a stash, or what the source has dropped. So only a published one stays as it is.
@@ -94,13 +90,6 @@ export class GitSource implements Source {
   }
 }
 
-/** An interrupted git leaves a part of a clone or of a pack, locks, or a mark that keeps it from rewriting a pack. */
-async function removeUnfinished(work: string): Promise<void> {
-  const inClone = ["objects/pack/{tmp_*,*.keep}", "*.lock", "refs/**/*.lock", "packed-refs.new"];
-  for (const path of globSync(["git-*", ...inClone.map((one) => `clone/${one}`)], { cwd: work }))
-    await rm(join(work, path), { recursive: true, force: true });
-}
-
 /** References lie in a few files, so the limit on deleted files does not notice a list of them that was cut off. */
 async function refuseLostReferences(
   { from, to }: { readonly from: string; readonly to: string },
@@ -123,20 +112,6 @@ async function refuseLostReferences(
     );
 }
 
-const isPackFile = (path: string): boolean => /\.(pack|idx)$/.test(path);
-
-/** Discards a pack or an index with a wrong checksum, and the clone, which shares its bytes. Returns whether it did. */
-async function discardIfDamaged(work: string, path: string): Promise<boolean> {
-  if (!isPackFile(path) || (await hasValidChecksum(join(work, path)))) return false;
-  for (const one of [path, "clone"]) await rm(join(work, one), { recursive: true, force: true });
-  return true;
-}
-
-async function requireIntact(work: string, path: string): Promise<void> {
-  if (await discardIfDamaged(work, path))
-    throw new SourceError(`${join(work, path)} was damaged, and is discarded; import again`);
-}
-
 /** Packs never change, but an interrupted import may have copied a part of one. */
 async function isCopied(from: string, to: string): Promise<boolean> {
   const source = await stat(from);
@@ -154,11 +129,8 @@ async function removeSurplus(
   kept: ReadonlySet<string>,
   history: PackHistory,
 ): Promise<void> {
-  const entries = await readdir(directory, { recursive: true, withFileTypes: true });
-  const files = entries
-    .filter((entry) => entry.isFile())
-    .map((entry) => relative(directory, join(entry.parentPath, entry.name)));
-  const surplus = files.filter((path) => !kept.has(path)).sort();
+  const files = await listFiles(directory);
+  const surplus = files.filter((path) => !kept.has(path));
   const count = Math.max(deletionsAlwaysAllowed, Math.floor(files.length / 4));
   // A pack that was never published must not be published now.
   const mayStay = surplus.filter((path) => !isPackFile(path) || history.has(parse(path).name));
