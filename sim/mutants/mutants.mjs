@@ -735,7 +735,7 @@ export const mutants = [
     says: "a packument may say what the registry does not",
   },
   {
-    file: "app/shared/import/git/git.js",
+    file: "app/shared/import/git/git-witness.js",
     find: "return !/ (missing|ambiguous)$/m.test(output.toString());",
     put: "return true;",
     says: "git objects from nowhere are taken",

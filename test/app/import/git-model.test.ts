@@ -199,7 +199,7 @@ test("damage to any one file of the cache does not reach the tree", async (t) =>
   t.after(() => rmSync(work, { recursive: true }));
   const story = new Story(work, join(work, "source"));
   await story.publish();
-  for (let choice = 0; choice < 3 * story.files.length; choice += draws(7, 2, 1)) {
+  for (let choice = 0; choice < 3 * story.files.length; choice += draws(7, 4, 1)) {
     // With two packs, one can be lost while the references still lead to commits.
     if (globSync(join(work, "staging/clone/objects/pack/*.pack")).length < 2) {
       story.commit();

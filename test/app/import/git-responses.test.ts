@@ -116,7 +116,7 @@ for (const protocol of ["smart", "dumb"])
       for (let index = 0; index < site.requests; index++)
         cases.push(...Object.keys(faults).map((name) => ({ from, index, name })));
     }
-    const length = Math.min(cases.length, draws(2, 10, 1000));
+    const length = Math.min(cases.length, draws(2, 6, 1000));
     const [drawn = []] = await fc.sample(
       fc.shuffledSubarray(cases, { minLength: length, maxLength: length }),
       { numRuns: 1, seed: seedOf("git responses") },

@@ -54,7 +54,7 @@ export class GitSource implements Source {
     });
     if (head === undefined && (await listPacks(clone)).length > 0)
       progress.onNote?.(
-        "the source has no HEAD that leads to a commit, so a clone may need git's option --branch",
+        "the source has no HEAD that leads to a commit, so a clone may check nothing out",
       );
     for (const text of await findExternalContent(clone)) progress.onNote?.(text);
     const published = join(work, "repository");
