@@ -56,6 +56,7 @@ export {
   type RuleContext,
   unsupportedProtocol,
 } from "./protocol-version.ts";
+export { redactLogins } from "./redact-logins.ts";
 export { isRegisterName, isRegisterPrefix } from "./register-name.ts";
 export { type Fault, fail, ok, type Result } from "./result.ts";
 export { shellQuote } from "./shell-quote.ts";

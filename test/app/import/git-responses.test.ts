@@ -2,7 +2,15 @@
 // Any one response of a git source goes wrong. An import must publish the source's references and default branch, or fail.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  globSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -191,6 +199,35 @@ test("an import of a dumb source goes on while it gains objects", async (t) => {
     return /objects\/..\//.test(url) && objects++ > 0 ? faults["busy"] : undefined;
   };
   assert.equal(await site.import(), site.state);
+});
+
+test("a pack that the cache loses during an import is fetched again", async (t) => {
+  const site = await Site.open(t, "dumb");
+  site.git(commit);
+  await site.import();
+  const first = globSync(join(site.work, "cache/*/objects/pack/*"));
+  site.git(commit);
+  await site.import();
+  site.faultOf = () => void first.splice(0).map((file) => rmSync(file));
+  await site.import();
+  const env = { ...process.env, GIT_OBJECT_DIRECTORY: join(site.work, "cache/repository/objects") };
+  const commits = execFileSync("git", ["rev-list", "--count", "HEAD"], { cwd: site.work, env });
+  assert.equal(Number(commits), 2);
+});
+
+test("an error has no password from the user's settings", async (t) => {
+  const site = await Site.open(t, "dumb");
+  const config = join(site.work, "config");
+  writeFileSync(
+    config,
+    `[url "${site.url.replace("//", "//u:secret@")}"]\ninsteadOf = ${site.url}\n`,
+  );
+  site.git(commit);
+  process.env["GIT_CONFIG_GLOBAL"] = config;
+  t.after(() => delete process.env["GIT_CONFIG_GLOBAL"]);
+  site.faultOf = ({ url }) =>
+    url?.includes("objects") ? (response) => response.writeHead(404).end() : undefined;
+  await assert.rejects(site.import(), /Unable to find \w+ under http:\/\/…@127/);
 });
 
 test("an invalid address is refused without its password", async () => {

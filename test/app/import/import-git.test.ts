@@ -92,9 +92,12 @@ describe("git import", () => {
     await source.onPublished?.(staging);
     return { directory, notes, witness: (from = url) => refused(directory, from) };
   }
-  async function refused(directory: string, url: string): Promise<readonly string[]> {
-    const at = fresh("writer");
-    await mkdir(at);
+  async function refused(
+    directory: string,
+    url: string,
+    at = fresh("writer"),
+  ): Promise<readonly string[]> {
+    await mkdir(at, { recursive: true });
     const claims = [...(await scanDirectory(directory))].map(
       ([path, { leaf }]): Claim => ({ path, leaf }),
     );
@@ -149,6 +152,20 @@ describe("git import", () => {
     const now = await imported(source);
     assert.doesNotMatch(await readFile(join(now.directory, "info/refs"), "utf8"), /origin/);
     assert.deepEqual(await now.witness(), []);
+  });
+
+  test("a writer replaces its damaged clone", async () => {
+    const [url, at] = [await repository(), fresh("writer")];
+    const { directory } = await imported(url);
+    for (const [path, text] of [
+      ["refs/heads/trunk", ""],
+      ["packed-refs", "cut"],
+      ["packed-refs.lock", ""],
+    ]) {
+      assert.deepEqual(await refused(directory, url, at), []);
+      await put(join(at, readdirSync(at)[0] ?? "", path ?? ""), text ?? "");
+    }
+    assert.deepEqual(await refused(directory, url, at), []);
   });
 
   test("the published packs share their bytes with the clone", async () => {
@@ -394,12 +411,7 @@ describe("git import", () => {
     for (const lock of ["packed-refs.lock", "packed-refs.new", "refs/heads/trunk.lock"])
       await put(join(staging, "clone", lock), "");
     const { directory } = await imported(source, staging);
-    assert.deepEqual((await readdir(staging)).sort(), [
-      "clone",
-      "fingerprint",
-      "packs",
-      "repository",
-    ]);
+    assert.deepEqual((await readdir(staging)).sort(), ["clone", "packs", "repository"]);
     const [pack = ""] = await packs(directory);
     // Where hard links do not work, the pack is a copy.
     await rm(join(directory, "objects/pack", pack));

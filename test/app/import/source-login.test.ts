@@ -4,6 +4,7 @@ import { test } from "node:test";
 import * as fc from "fast-check";
 import { openSource, withoutLogin } from "../../../src/app/shared/import/index.ts";
 import { authorizationOf } from "../../../src/app/shared/import/login.ts";
+import { redactLogins } from "../../../src/core/base/index.ts";
 import { seedOf } from "../../support/seed.ts";
 
 test("a password in the address of a source is sent to it, and stands nowhere else", () => {
@@ -25,6 +26,18 @@ test("addresses without a password stay as they are", () => {
 
 test("a password that would be recorded is refused", () => {
   assert.throws(() => withoutLogin("rsync", "rsync://user:word@host/m"), /RSYNC_PASSWORD/);
+});
+
+test("a stray percent sign leaves the rest of a password as it is", () => {
+  assert.equal(withoutLogin("git", "https://u:7%k^m=%41@host/r").login?.password, "7%k^m=A");
+});
+
+test("a text loses the logins of its URLs, and nothing else", () => {
+  const kept = "ssh@host http://host:1/@scope/name a://b c@d";
+  assert.equal(
+    redactLogins(`'http://u:1/a@b@host/r' ftp://token@host ${kept}`),
+    `'http://…@host/r' ftp://…@host ${kept}`,
+  );
 });
 
 test("a password that begins with a slash is refused", () => {

@@ -7,7 +7,9 @@ import { chmodSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } 
 import { type AddressInfo, createServer } from "node:net";
 import { describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
+import { fetchAndPublish } from "../../../src/app/client/import-run/import-run.ts";
 import { freePorts } from "../../../src/app/host/setup/index.ts";
+import { openSource } from "../../../src/app/shared/import/index.ts";
 import { endChild, endsWithUs } from "../../support/children.ts";
 import { main } from "../../support/cli.ts";
 import { put } from "../../support/clients/ecosystem.ts";
@@ -75,6 +77,27 @@ describe("an import whose local files are damaged", () => {
       for (const index of indices)
         assert.ok(!readFileSync(index).includes(Buffer.from(commit, "hex")));
     }
+  });
+
+  test("publishes no git repository whose staged files have vanished", async () => {
+    const source = await openSource({ kind: "git", url: at("git") });
+    let fetches = 0;
+    const run = fetchAndPublish({
+      source,
+      staging: at("vanishing"),
+      isDryRun: false,
+      isKeeping: false,
+      isStrict: true,
+      fetch: (progress, published) => {
+        fetches++;
+        return source.fetch(at("vanishing"), progress, published);
+      },
+      // The walk sees no file.
+      publish: (_, { onCompared }) =>
+        onCompared({ treeRoot: undefined, localRoot: undefined, differences: [] }),
+    });
+    await assert.rejects(run, { code: "CONFLICT" });
+    assert.equal(fetches, 2);
   });
 
   test("does not touch a git repository around a damaged clone", async () => {

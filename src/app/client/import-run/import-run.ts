@@ -94,7 +94,7 @@ function requireContent(
   { excludes }: ImportRun,
 ): void {
   const known = published.files.size;
-  let hasVanished = false;
+  let hasVanished = published.unseenRequired.values().some((path) => !excludes?.(path, false));
   for (const { path, after, isReplaced } of differences)
     if (after !== undefined) published.forget(path);
     else

@@ -26,8 +26,9 @@ export async function checkSource({
     leaf === undefined ? [] : [{ path, leaf }],
   );
   // Loaded on first use. Most hosts never need it, and it takes longer to load than everything else.
-  const { openSource } = await import("../../shared/import/index.ts");
-  const source = await openSource({ kind, url: from, known: url, also });
+  const { openSource, withoutLogin } = await import("../../shared/import/index.ts");
+  const address = kind === "dir" ? { url: from } : withoutLogin(kind, from);
+  const source = await openSource({ kind, ...address, known: url, also });
   const isRepository =
     changes.some(({ path }) => isBookkeeping(path)) || (await before?.entry(markerDirectory));
   if (!before || !isRepository || !source.lookUp) return source.witness(claims, content);

@@ -3,7 +3,13 @@ import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BoundedMap, CodedError, type Digest, messageOf } from "../../../core/base/index.ts";
+import {
+  BoundedMap,
+  CodedError,
+  type Digest,
+  messageOf,
+  redactLogins,
+} from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import {
   type ChangeList,
@@ -134,7 +140,9 @@ export class Witness {
         this.#report(update.id, "seen", "");
         return true;
       }
-      this.#report(update.id, "refused", describeMismatches(mismatches));
+      // Anybody can read the reasons.
+      const reasons = mismatches.map(({ path, why }) => ({ path, why: redactLogins(why) }));
+      this.#report(update.id, "refused", describeMismatches(reasons));
       const waitMs = retryDelaysMs[Math.min(i, retryDelaysMs.length - 1)] ?? 0;
       await sleep(waitMs, undefined, { signal: this.#stop.signal, ref: false }).catch(
         () => undefined,

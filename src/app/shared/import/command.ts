@@ -2,6 +2,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
+import { redactLogins } from "../../../core/base/index.ts";
 import { SourceError, TransientError } from "./source-error.ts";
 
 const outputBytesMax = 256 * 1024 * 1024;
@@ -117,11 +118,12 @@ function collectBytes(stream: Readable, onOverflow: () => void): () => Buffer {
   return () => Buffer.concat(pieces);
 }
 
-/** Collects the end of a text. */
+/** Collects the end of a text, without the logins that a user's settings may have put into addresses. */
 function collectTail(stream: Readable): () => string {
   let text = "";
   stream.on("data", (piece: Buffer) => {
     text = (text + piece.toString()).slice(-errorCharsMax);
   });
-  return () => text.trim();
+  // The first word may be the end of an address.
+  return () => redactLogins(text.length < errorCharsMax ? text : text.replace(/^\S*@/, "")).trim();
 }

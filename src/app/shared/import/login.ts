@@ -1,3 +1,4 @@
+import { unescape as decodePercent } from "node:querystring";
 import type { SourceKind } from "./source.ts";
 import { SourceError } from "./source-error.ts";
 
@@ -33,19 +34,10 @@ export function withoutLogin(
         : `the address of this ${kind} source has a password, which others could read; leave it out${kind === "rsync" ? ", and set RSYNC_PASSWORD" : ""}`,
     );
   }
-  const login = { user: decodeComponent(url.username), password: decodeComponent(url.password) };
+  const login = { user: decodePercent(url.username), password: decodePercent(url.password) };
   url.username = "";
   url.password = "";
   return { url: url.href, login };
-}
-
-/** Decodes a component of a URL. Tolerates an unescaped percent sign. */
-function decodeComponent(encoded: string): string {
-  try {
-    return decodeURIComponent(encoded);
-  } catch {
-    return encoded;
-  }
 }
 
 /** The value of the `Authorization` header for HTTP Basic authentication (RFC 7617). */

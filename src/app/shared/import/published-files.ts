@@ -66,6 +66,8 @@ export class PublishedFiles {
   readonly #files = new Map<string, PublishedFile>();
   /** Staged files that may be deleted once they are published. Bound: the files that one run downloads. */
   readonly #disposable = new Map<string, Evidence & { readonly leaf?: PublishedFile["leaf"] }>();
+  /** Staged files that the walk has yet to see. Bound: the packs of a git repository. */
+  #required = new Set<string>();
   #isChanged = false;
 
   /** An empty record for the working directory of an import. */
@@ -110,8 +112,19 @@ export class PublishedFiles {
     return this.#disposable.has(path) && this.#disposable.get(path)?.leaf === undefined;
   }
 
+  /** Names staged files that stay, and without which nothing may be published. */
+  require(paths: Iterable<string>): void {
+    this.#required = new Set(paths);
+  }
+
+  /** The required files that {@link noteLeaf} was not called for. */
+  get unseenRequired(): ReadonlySet<string> {
+    return this.#required;
+  }
+
   /** Records the leaf with which a staged file is published. */
   noteLeaf(path: string, leaf: Leaf): void {
+    this.#required.delete(path);
     const evidence = this.#disposable.get(path);
     if (evidence !== undefined && leaf.kind === "file")
       this.#disposable.set(path, { ...evidence, leaf });

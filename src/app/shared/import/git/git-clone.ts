@@ -66,10 +66,7 @@ async function createClone(clone: string, remote: Remote, listing: Listing): Pro
     const format = objectFormatOf(listing) ?? "sha1";
     await git(temporary, ["init", "--bare", "--quiet", `--object-format=${format}`]);
   }
-  // A concurrent check on this host may have finished first. Its clone is just as good.
-  await rename(temporary, clone).catch((error: unknown) => {
-    if (!existsSync(join(clone, "HEAD"))) throw error;
-  });
+  await rename(temporary, clone);
 }
 
 async function fetchReferences(clone: string, remote: Remote, listing: Listing): Promise<void> {
@@ -180,8 +177,7 @@ export async function packClone(clone: string, isOwn: (name: string) => boolean)
     await git(clone, ["repack", "-a", "-d", "--quiet", ...keepFlags], {
       hoursMax: transferHoursMax,
     });
-  // A concurrent check on this host may be fetching into the clone.
-  if (hasLoose) await git(clone, ["prune", "--expire=2.hours.ago"]);
+  if (hasLoose) await git(clone, ["prune"]);
   await git(clone, ["pack-refs", "--all", "--prune"]);
   await git(clone, ["update-server-info"]);
 }

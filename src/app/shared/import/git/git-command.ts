@@ -44,6 +44,10 @@ const settings = [
   ...ignoredFsckErrors.map((fault) => `fetch.fsck.${fault}=ignore`),
   // Every fetch is stored as a pack. `repack` merges them.
   "fetch.unpackLimit=1",
+  // These indices answer for objects that a clone may have lost.
+  "core.commitGraph=false",
+  "core.multiPackIndex=false",
+  "fetch.writeCommitGraph=false",
   "gc.auto=0",
   "maintenance.auto=false",
   // Other reference formats are not files that a client of the dumb protocol can read.

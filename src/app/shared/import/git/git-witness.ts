@@ -16,6 +16,7 @@ import {
   type UpdateContent,
   unexpectedPath,
 } from "../source.ts";
+import { withClone } from "./git-cache.ts";
 import { fetchObjects, listReferences, packClone, syncClone } from "./git-clone.ts";
 import { git, strictIndexOption } from "./git-command.ts";
 import type { Listing } from "./git-listing.ts";
@@ -44,12 +45,20 @@ interface CheckContext {
 }
 
 /** Compares claims about the files of a repository with the repository itself. */
-export async function checkClaims(
+export function checkClaims(
   claims: readonly Claim[],
   content: UpdateContent,
   origin: Origin,
 ): Promise<readonly Mismatch[]> {
   const clone = resolve(content.work, createHash("sha256").update(origin.url).digest("hex"));
+  const check = (): Promise<readonly Mismatch[]> => compare(claims, { origin, content, clone });
+  return withClone(clone, check, (mismatches) => mismatches.length > 0);
+}
+
+async function compare(
+  claims: readonly Claim[],
+  { origin, content, clone }: Pick<CheckContext, "origin" | "content" | "clone">,
+): Promise<readonly Mismatch[]> {
   const listing = await syncClone(clone, origin);
   await packClone(clone, () => true);
   const scratch = await mkdtemp(resolve(content.work, "git-"));

@@ -1,21 +1,15 @@
 import { existsSync } from "node:fs";
-import { cp, link, mkdir, readFile, rm, stat } from "node:fs/promises";
-import { dirname, join, parse, resolve } from "node:path";
+import { cp, link, mkdir, readdir, readFile, rm, stat } from "node:fs/promises";
+import { dirname, join, parse, relative, resolve } from "node:path";
 import type { Login } from "../login.ts";
+import type { PublishedFiles } from "../published-files.ts";
 import type { Claim, ImportProgress, Mismatch, Source, UpdateContent } from "../source.ts";
 import { SourceError } from "../source-error.ts";
 import { prune } from "../staging.ts";
-import {
-  discardIfDamaged,
-  isPackFile,
-  listFiles,
-  removeUnfinished,
-  requireIntact,
-  withClone,
-} from "./git-cache.ts";
+import { removeUnfinished, requireComplete, withClone } from "./git-cache.ts";
 import { checkPack, packClone, syncClone } from "./git-clone.ts";
 import { findExternalContent } from "./git-notes.ts";
-import { listPacks, PackHistory } from "./git-packs.ts";
+import { hasValidChecksum, PackHistory } from "./git-packs.ts";
 import { parseReferences } from "./git-references.ts";
 import type { Origin } from "./git-remote.ts";
 import { checkClaims } from "./git-witness.ts";
@@ -39,36 +33,46 @@ export class GitSource implements Source {
     this.#origin = { url: existsSync(url) ? resolve(url) : url, login };
   }
 
-  fetch(work: string, progress: ImportProgress): Promise<string> {
-    return withClone(work, (clone) => this.#stage(work, clone, progress));
+  fetch(work: string, progress: ImportProgress, files?: PublishedFiles): Promise<string> {
+    const clone = resolve(work, "clone");
+    return withClone(clone, async () => {
+      const required = await this.#stage(work, clone, progress);
+      files?.require(required);
+      return join(work, "repository");
+    });
   }
 
-  async #stage(work: string, clone: string, progress: ImportProgress): Promise<string> {
+  /** Fills the directory `repository`, and returns the paths without which nobody could clone it. */
+  async #stage(work: string, clone: string, progress: ImportProgress): Promise<readonly string[]> {
     const { isDumb, head } = await syncClone(clone, this.#origin);
-    await removeUnfinished(work);
+    await removeUnfinished(clone);
     // A fetched pack may have a stash, or what the source has dropped. So only a published one stays as it is.
     const history = await PackHistory.open(join(work, "packs"));
     await packClone(clone, history.has).catch(async (error: unknown) => {
       if (!/No space|quota/.test(String(error))) await rm(clone, { recursive: true, force: true });
       throw error;
     });
-    if (head === undefined && (await listPacks(clone)).length > 0)
+    const list = await readFile(join(clone, "objects/info/packs"), "utf8");
+    const packs = list.match(/pack-[0-9a-f]+/g) ?? [];
+    if (head === undefined && packs.length > 0)
       progress.onNote?.(
         "the source has no HEAD that leads to a commit, so a clone may check nothing out",
       );
     for (const text of await findExternalContent(clone)) progress.onNote?.(text);
     const published = join(work, "repository");
     await refuseLostReferences({ from: clone, to: published }, progress.maxDelete ?? 1);
-    const packs = (await listPacks(clone)).map(({ name }) => name);
-    for (const path of [...metadataFiles, ...packFiles(packs)]) {
-      if (await isCopied(join(clone, path), join(published, path))) continue;
+    const required = [...packFiles(packs), ...metadataFiles];
+    const changed = await findChanged(required, { from: clone, to: published });
+    // What is unchanged has passed this check before.
+    if (changed.length > 0) await requireComplete(clone);
+    for (const path of changed) {
       await requireIntact(work, join("clone", path));
       if (isDumb && path.endsWith(".pack")) await checkPack(clone, path);
       await copy(path, { from: clone, to: published, progress });
     }
     const kept = packFiles(await history.plan(packs));
     await removeSurplus(published, new Set([...metadataFiles, ...kept]), history);
-    return published;
+    return required;
   }
 
   onPublished(work: string): Promise<void> {
@@ -112,6 +116,28 @@ async function refuseLostReferences(
     );
 }
 
+const isPackFile = (path: string): boolean => /\.(pack|idx)$/.test(path);
+
+/** Discards a pack or an index with a wrong checksum, and the clone, which shares its bytes. Returns whether it did. */
+async function discardIfDamaged(work: string, path: string): Promise<boolean> {
+  if (!isPackFile(path) || (await hasValidChecksum(join(work, path)))) return false;
+  for (const one of [path, "clone"]) await rm(join(work, one), { recursive: true, force: true });
+  return true;
+}
+
+async function requireIntact(work: string, path: string): Promise<void> {
+  if (await discardIfDamaged(work, path))
+    throw new SourceError(`${join(work, path)} was damaged, and is discarded; import again`);
+}
+
+async function findChanged(
+  paths: readonly string[],
+  { from, to }: { readonly from: string; readonly to: string },
+): Promise<readonly string[]> {
+  const copied = await Promise.all(paths.map((path) => isCopied(join(from, path), join(to, path))));
+  return paths.filter((_, i) => !copied[i]);
+}
+
 /** Packs never change, but an interrupted import may have copied a part of one. */
 async function isCopied(from: string, to: string): Promise<boolean> {
   const source = await stat(from);
@@ -129,8 +155,11 @@ async function removeSurplus(
   kept: ReadonlySet<string>,
   history: PackHistory,
 ): Promise<void> {
-  const files = await listFiles(directory);
-  const surplus = files.filter((path) => !kept.has(path));
+  const entries = await readdir(directory, { recursive: true, withFileTypes: true });
+  const files = entries
+    .filter((entry) => entry.isFile())
+    .map((entry) => relative(directory, join(entry.parentPath, entry.name)));
+  const surplus = files.filter((path) => !kept.has(path)).sort();
   const count = Math.max(deletionsAlwaysAllowed, Math.floor(files.length / 4));
   // A pack that was never published must not be published now.
   const mayStay = surplus.filter((path) => !isPackFile(path) || history.has(parse(path).name));
