@@ -122,18 +122,21 @@ describe("git import", () => {
     const [source, store, config] = [await repository(), fresh("store"), fresh("config")];
     await git(source, "update-server-info");
     const url = await serveFor(t, async ({ url: path = "", headers }, response) => {
-      const bytes = await readFile(join(source, ".git", path.replace(/\?.*/, ""))).catch(() => "");
+      const bytes = await readFile(join(source, ".git", path.replace(/^\/r|\?.*/g, ""))).catch(
+        () => "",
+      );
       if (headers.authorization === `Basic ${btoa("u:right")}`)
         response.writeHead(bytes ? 200 : 404).end(bytes);
       else response.writeHead(401, { "www-authenticate": "Basic" }).end();
     });
     const saved = `${url.replace("//", "//u:right@")}\n`;
     await writeFile(store, saved);
-    await writeFile(config, `[credential]\nhelper = store --file ${store}\n`);
+    const header = `[http "${url}/r"]\nextraHeader = X-Team: a\n`;
+    await writeFile(config, `[credential]\nhelper = store --file ${store}\n${header}`);
     process.env["GIT_CONFIG_GLOBAL"] = config;
     t.after(() => delete process.env["GIT_CONFIG_GLOBAL"]);
     const importWith = async (password: string) =>
-      (await openSource({ kind: "git", url, login: { user: "u", password } })).fetch(
+      (await openSource({ kind: "git", url: `${url}/r`, login: { user: "u", password } })).fetch(
         fresh("staging"),
         {},
       );
@@ -352,6 +355,8 @@ describe("git import", () => {
     assert.deepEqual(await now.witness(), []);
     assert.equal(await readFile(join(await cloned(now.directory), "file"), "utf8"), "on no branch");
     await commit(source, { file: "moved on" });
+    for (const name of ["refs/bisect/bad", "refs/stash/a"])
+      await git(source, "update-ref", name, "HEAD");
     const then = await imported(source, staging);
     assert.equal(await readFile(join(await cloned(then.directory), "file"), "utf8"), "moved on");
     assert.deepEqual(await then.witness(), []);

@@ -41,7 +41,7 @@ describe("a writer that witnesses imports", needing("git"), () => {
 
   /** Has a witness check an update with a file of the largest size. Returns the reported detail. */
   async function reported(
-    kind: "npm" | "pypi" | "git",
+    kind: "npm" | "pypi" | "git" | "http",
     url: string,
     path: string,
     tree = "demo",
@@ -78,6 +78,17 @@ describe("a writer that witnesses imports", needing("git"), () => {
       ["git", repository, "packed-refs"],
     ] as const)
       assert.match(await reported(kind, url, path), /longer than the source can have it/, path);
+  });
+
+  test("tells nobody the error with which a check has failed", async () => {
+    for (const [kind, url] of [
+      ["git", join(work, "secret")],
+      ["http", "secret"],
+    ] as const)
+      assert.equal(
+        await reported(kind, url, "HEAD"),
+        "this writer could not check the source; its log has the cause",
+      );
   });
 
   test("refuses a part of a registry import, which would escape the rules of a repository", async () => {

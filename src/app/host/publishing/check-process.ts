@@ -1,11 +1,11 @@
 // Main module of the process that `isolated-check.ts` starts.
 
-import { CodedError, messageOf } from "../../../core/base/index.ts";
+import { CodedError } from "../../../core/base/index.ts";
 import type { CheckRequest, StoreCall, StoreReply } from "./isolated-check.ts";
-import { checkSource } from "./source-check.ts";
+import { checkSource, failedCheck } from "./source-check.ts";
 
 const mismatchesMax = 1000;
-/** A reason may quote the source. */
+/** A reason may quote the update. */
 const reasonLengthMax = 2000;
 /** Bound: the concurrent requests of one check. */
 const pending = new Map<number, (reply: StoreReply) => void>();
@@ -29,11 +29,11 @@ async function run({ work, hasTree, ...check }: CheckRequest): Promise<void> {
     before: hasTree
       ? { entry: remote("entry"), list: remote("list"), read: remote("read") }
       : undefined,
-  }).catch((error: unknown) => [{ path: "", why: messageOf(error) }]);
+  }).catch(failedCheck);
   process.send?.(
     mismatches
       .slice(0, mismatchesMax)
-      .map(({ path, why }) => ({ path, why: why.slice(0, reasonLengthMax) })),
+      .map((one) => ({ ...one, why: one.why.slice(0, reasonLengthMax) })),
   );
 }
 

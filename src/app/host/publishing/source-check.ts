@@ -1,3 +1,4 @@
+import { hasCode, messageOf, redactLogins } from "../../../core/base/index.ts";
 import type { Change } from "../../../core/mirror/index.ts";
 import type { Claim, Mismatch, UpdateContent } from "../../shared/import/index.ts";
 import type { RepositoryView } from "../../shared/packages/index.ts";
@@ -11,6 +12,17 @@ export interface SourceCheck {
   readonly content: UpdateContent;
   /** The tree as this writer has it now. */
   readonly before: RepositoryView | undefined;
+}
+
+const causeLengthMax = 2000;
+
+/** The result of a check that has thrown. An error may quote the writer's settings, so it is not made public. */
+export function failedCheck(error: unknown): readonly Mismatch[] {
+  if (hasCode(error, "NOT_WITNESSED")) return [{ path: "", why: messageOf(error) }];
+  const cause = redactLogins(messageOf(error)).slice(0, causeLengthMax);
+  return [
+    { path: "", why: "this writer could not check the source; its log has the cause", cause },
+  ];
 }
 
 /** Returns how the update differs from its source. */

@@ -3,13 +3,7 @@ import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  BoundedMap,
-  CodedError,
-  type Digest,
-  messageOf,
-  redactLogins,
-} from "../../../core/base/index.ts";
+import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import {
   type ChangeList,
@@ -26,7 +20,7 @@ import type { Mismatch, UpdateContent } from "../../shared/import/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { checkInProcess } from "./isolated-check.ts";
-import { checkSource } from "./source-check.ts";
+import { checkSource, failedCheck } from "./source-check.ts";
 import type { CurrentTrees } from "./stored-repository.ts";
 import { storedRepository } from "./stored-repository.ts";
 
@@ -135,14 +129,12 @@ export class Witness {
       this.#report(update.id, "looking", "");
       const mismatches = await this.#queueOf(configured)
         .run(() => this.#check(configured, changes.value, hasOutcome))
-        .catch((error) => [{ path: "", why: messageOf(error) }]);
+        .catch(failedCheck);
       if (mismatches.length === 0) {
         this.#report(update.id, "seen", "");
         return true;
       }
-      // Anybody can read the reasons.
-      const reasons = mismatches.map(({ path, why }) => ({ path, why: redactLogins(why) }));
-      this.#report(update.id, "refused", describeMismatches(reasons));
+      this.#report(update.id, "refused", describeMismatches(mismatches), mismatches[0]?.cause);
       const waitMs = retryDelaysMs[Math.min(i, retryDelaysMs.length - 1)] ?? 0;
       await sleep(waitMs, undefined, { signal: this.#stop.signal, ref: false }).catch(
         () => undefined,
@@ -217,10 +209,11 @@ export class Witness {
     };
   }
 
-  #report(id: Digest, state: WitnessReport["state"], detail: string): void {
+  #report(id: Digest, state: WitnessReport["state"], detail: string, cause?: string): void {
     this.#reports.delete(id);
     this.#reports.set(id, { state, detail });
-    if (state !== "looking") this.#log.info({ update: id, state, detail }, "checked a source");
+    if (state !== "looking")
+      this.#log.info({ update: id, state, detail, cause }, "checked a source");
   }
 }
 

@@ -18,7 +18,10 @@ export interface Claim {
 /** A path whose content differs from the source, and why. */
 export interface Mismatch {
   readonly path: string;
+  /** Anybody can read this, so it quotes only the update. */
   readonly why: string;
+  /** The error that has ended a check, for the writer's own log. */
+  readonly cause?: string;
 }
 
 /** Gives a writer's check access to the content of an update. */

@@ -27,7 +27,8 @@ export function syncClone(clone: string, origin: Origin): Promise<Listing> {
         `${origin.url} is a shallow clone, without its older commits: run "git fetch --unshallow" there, or import the repository that it comes from`,
       );
     }
-    await git(clone, ["update-ref", "--no-deref", "-d", stash]);
+    if ((await listReferences(clone)).has(stash))
+      await git(clone, ["update-ref", "--no-deref", "-d", stash]);
     await copyHead(clone, remote, listing);
     return listing;
   });
@@ -56,15 +57,17 @@ async function isUsable(clone: string, listing: Listing): Promise<boolean> {
 async function createClone(clone: string, remote: Remote, listing: Listing): Promise<void> {
   await rm(clone, { recursive: true, force: true });
   const temporary = join(remote.scratch, "clone");
+  // The user's template may have hooks, and links to the user's files.
+  const flags = ["--template=", "--quiet"];
   if (listing.references === undefined) {
     // A plain copy would lack the borrowed objects, skip all checks, and include everything that the source has
     // dropped.
-    const args = ["clone", "--mirror", "--no-local", "--quiet", "--", remote.url, temporary];
+    const args = ["clone", "--mirror", "--no-local", ...flags, "--", remote.url, temporary];
     requireSameProtocol(await remote.runTraced(args), listing);
   } else {
     await mkdir(temporary);
     const format = objectFormatOf(listing) ?? "sha1";
-    await git(temporary, ["init", "--bare", "--quiet", `--object-format=${format}`]);
+    await git(temporary, ["init", "--bare", ...flags, `--object-format=${format}`]);
   }
   await rename(temporary, clone);
 }

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { SourceError, TransientError } from "../source-error.ts";
 import { git } from "./git-command.ts";
 import { parseReferences } from "./git-references.ts";
-import type { Remote } from "./git-remote.ts";
+import { effectiveUrl, type Remote } from "./git-remote.ts";
 
 /** Readings of a dumb source, of which two must agree. */
 const readingsMax = 5;
@@ -46,7 +46,7 @@ export async function readListing(remote: Remote): Promise<Listing> {
 
 /** The HTTP address to which the user's settings lead, if git can download single files: since version 2.38. */
 async function downloadUrl({ scratch, url }: Remote): Promise<string | undefined> {
-  const address = String(await git(scratch, ["ls-remote", "--get-url", "--", url])).trim();
+  const address = await effectiveUrl(scratch, url);
   if (!/^https?:/i.test(address)) return undefined;
   const input = "capabilities\n\n";
   const capabilities = await git(scratch, ["remote-http", address, address], { input });

@@ -29,11 +29,18 @@ export class Remote {
   readonly #env: Readonly<Record<string, string>>;
   readonly #settings: readonly Setting[];
 
-  private constructor({ url, login }: Origin, scratch: string, env: Record<string, string>) {
+  private constructor(
+    url: string,
+    scratch: string,
+    {
+      env,
+      settings,
+    }: { readonly env: Record<string, string>; readonly settings: readonly Setting[] },
+  ) {
     this.url = url;
     this.scratch = scratch;
     this.#env = env;
-    this.#settings = login === undefined ? [] : loginSettings(url, login);
+    this.#settings = settings;
   }
 
   /** Calls `work`, which fetches into `clone`, and again from its beginning after a transient failure. */
@@ -47,8 +54,9 @@ export class Remote {
     const attempt = async (): Promise<T> => {
       const scratch = await mkdtemp(join(directory, "git-"));
       try {
-        const origin = { url, login: login && (await withPassword(scratch, url, login)) };
-        return await work(new Remote(origin, scratch, await authorityEnv(scratch, url)));
+        const settings = login === undefined ? [] : await loginSettings(scratch, url, login);
+        const env = await authorityEnv(scratch, url);
+        return await work(new Remote(url, scratch, { env, settings }));
       } finally {
         await rm(scratch, { recursive: true, force: true });
       }
@@ -100,11 +108,26 @@ const settingsEnv = (settings: readonly Setting[]): Record<string, string> => ({
   ...Object.fromEntries(settings.map(([, value], i) => [`GIT_CONFIG_VALUE_${i}`, value])),
 });
 
-const loginSettings = (url: string, login: Login): readonly Setting[] => [
-  [`http.${new URL(url).origin}/.extraHeader`, `Authorization: ${authorizationOf(login)}`],
-  // If the server refuses that login, git would erase the one that the user has saved.
-  [`credential.${new URL(url).origin}.helper`, ""],
-];
+/** The address to which the user's settings lead. */
+export const effectiveUrl = async (directory: string, url: string): Promise<string> =>
+  String(await git(directory, ["ls-remote", "--get-url", "--", url])).trim();
+
+async function loginSettings(
+  directory: string,
+  url: string,
+  login: Login,
+): Promise<readonly Setting[]> {
+  const { origin } = new URL(url);
+  const target = await effectiveUrl(directory, url);
+  // Git drops a header whose setting is less specific than one of the user's.
+  const scope = target.startsWith(`${origin}/`) ? target : `${origin}/`;
+  const authorization = authorizationOf(await withPassword(directory, url, login));
+  return [
+    [`http.${scope}.extraHeader`, `Authorization: ${authorization}`],
+    // If the server refuses that login, git would erase the one that the user has saved.
+    [`credential.${origin}.helper`, ""],
+  ];
+}
 
 /** Git does not read the usual variables for certificate authorities. Its own settings come first. */
 async function authorityEnv(directory: string, url: string): Promise<Record<string, string>> {

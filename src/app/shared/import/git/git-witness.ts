@@ -117,9 +117,13 @@ function matchesClone(path: string, text: string, context: CheckContext): boolea
   if (path === "HEAD") return matchesHead(text, context);
   if (path === "objects/info/packs") return /^(P pack-[0-9a-f]{40,64}\.pack\n)*\n?$/.test(text);
   const claimed = parseExactly(path, text);
+  if (claimed === undefined) return false;
+  // Git does not pack the references that belong to one working tree.
+  const mayLack = (name: string): boolean =>
+    path === "packed-refs" && /^refs\/(bisect|worktree|rewritten)\//.test(name);
   return (
-    claimed?.size === references.size &&
-    [...claimed].every(([name, id]) => references.get(name) === id)
+    references.keys().every((name) => claimed.has(name) || mayLack(name)) &&
+    claimed.entries().every(([name, id]) => references.get(name) === id)
   );
 }
 
