@@ -349,6 +349,7 @@ describe("git import", () => {
     await git(source, "tag", "-a", "-m", "1", "one");
     await git(source, "tag", "-a", "-m", "2", "two", "one");
     await git(source, "checkout", "-q", "--detach");
+    await git(source, "update-ref", "refs/bisect/bad", "HEAD");
     await commit(source, { file: "on no branch" });
     const staging = fresh("staging");
     const now = await imported(source, staging);

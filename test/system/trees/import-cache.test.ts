@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { hash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { chmodSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { request as httpRequest } from "node:http";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
@@ -98,6 +99,24 @@ describe("an import whose local files are damaged", () => {
     });
     await assert.rejects(run, { code: "CONFLICT" });
     assert.equal(fetches, 2);
+  });
+
+  test("combines no references of one git import with the packs of another", async (t) => {
+    const args = ["import", "git", at("git"), "raced", "--cache", at("raced")];
+    const git = (...more: string[]) => runTool("git", ["-C", at("git"), ...more]);
+    await net().must(...args);
+    await git("tag", "raced");
+    // This update changes only the references. Meanwhile, another one changes the list of packs.
+    let overtaken: Promise<unknown> | undefined;
+    const proxy = await serveFor(t, async (request, response) => {
+      const { url = "", method, headers } = request;
+      const forwarded = httpRequest(net().host("w0").http + url, { method, headers });
+      const [reply] = await once(request.pipe(forwarded), "response");
+      if (url.includes("/head")) overtaken ??= net().must("rm", "raced/objects/info/packs");
+      await overtaken;
+      reply.pipe(response.writeHead(reply.statusCode, reply.headers));
+    });
+    assert.match((await net().run(...args, "--from", proxy)).stderr, /CONFLICT/);
   });
 
   test("does not touch a git repository around a damaged clone", async () => {

@@ -2,11 +2,13 @@
 
 import { setImmediate } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
+import type { Change } from "../../../core/mirror/index.ts";
 import { findRenamedBases } from "../../shared/delta/index.ts";
 import { batchesOf, type LocalLeaf, Spool } from "../local/index.ts";
-import type { OrderedDifference } from "../publish/index.ts";
+import { changeOf, type OrderedDifference } from "../publish/index.ts";
 import { countLeaves } from "../verify/index.ts";
 import type { Compare, Compared, LocalFlags, Remote } from "./compared.ts";
+import type { ImportHooks } from "./import-hooks.ts";
 import { treeQueries } from "./listed-changes.ts";
 import { Omissions } from "./omissions.ts";
 import { noteOutsideLinks } from "./outside-links.ts";
@@ -36,6 +38,8 @@ export interface LocalChanges {
   readonly isDirectoryEmpty: boolean;
   readonly omissions: Omissions;
   readonly repository?: Compared["repository"];
+  /** Changes without an effect, which make the update conflict with one that changes their paths first. */
+  readonly guards: readonly Change[];
   /**
    * Yields the differences depth first, from a temporary file if there are many; each call starts again. A removal
    * comes before the addition that needs it. A directory of more than 256 names is in the order of its trie, not of
@@ -97,6 +101,7 @@ export async function collectChanges(
       isDirectoryEmpty: compared.isDirectoryEmpty ?? (isWalk === true && localFiles === 0),
       omissions,
       repository: compared.repository,
+      guards: compared.repository?.guards ?? guardsOf(options.importer?.guarded, unsigned),
       differences: () => withLocalFiles(spool, localFile, bases),
       countFiles: async (enough) => {
         if (isWalk === true) return localFiles - counts.added + counts.removed;
@@ -110,6 +115,17 @@ export async function collectChanges(
   } finally {
     compared?.close?.();
   }
+}
+
+function guardsOf(
+  guarded: ImportHooks["guarded"],
+  differences: Iterable<OrderedDifference>,
+): readonly Change[] {
+  const unchanged = new Map(guarded);
+  for (const { path } of unchanged.size > 0 ? differences : []) unchanged.delete(path);
+  return [...unchanged].flatMap(([path, leaf]) =>
+    leaf === undefined ? [] : changeOf({ path, before: leaf, after: leaf }),
+  );
 }
 
 function countKinds(

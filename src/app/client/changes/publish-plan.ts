@@ -56,7 +56,7 @@ export async function planStream(
         if ((wanted ?? kind) === kind && (options.delete || kind !== "deleted"))
           yield { ...changeOf(difference), local: difference.local, base: difference.base };
       }
-      if (wanted === undefined) yield* local.repository?.guards ?? [];
+      if (wanted === undefined) yield* local.guards;
     },
   };
 }

@@ -49,6 +49,7 @@ async function publishStaged(run: ImportRun, published: PublishedFiles): Promise
   const directory = await run.fetch({}, published);
   await publish(run, directory, {
     overlay: overlayOf(published.files),
+    guarded: published.guarded,
     onLeaf: (path, leaf) => published.noteLeaf(path, leaf),
     onCompared: async (comparison) => {
       if (!run.isDryRun) requireContent(comparison, published, run);

@@ -17,7 +17,7 @@ function remote(method: StoreCall["method"]): <T>(path: string, max?: number) =>
     process.send?.({ id, method, path, max } satisfies StoreCall);
     const { value, error } = await new Promise<StoreReply>((resolve) => pending.set(id, resolve));
     pending.delete(id);
-    if (error !== undefined) throw new CodedError("NOT_WITNESSED", error);
+    if (error !== undefined) throw new CodedError(error.code, error.message);
     return value as T;
   };
 }

@@ -4,7 +4,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { rm, statfs } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
-import { messageOf } from "../../../core/base/index.ts";
+import { codeOf, messageOf } from "../../../core/base/index.ts";
 import type { Mismatch } from "../../shared/import/index.ts";
 import type { SourceCheck } from "./source-check.ts";
 
@@ -33,7 +33,7 @@ export interface StoreCall {
 export interface StoreReply {
   readonly id: number;
   readonly value?: unknown;
-  readonly error?: string;
+  readonly error?: { readonly code: string; readonly message: string };
 }
 
 async function answer(
@@ -44,7 +44,7 @@ async function answer(
     const isContent = method === "bytes" || method === "file";
     return { id, value: await (isContent ? content[method](path, max) : before?.[method](path)) };
   } catch (error) {
-    return { id, error: messageOf(error) };
+    return { id, error: { code: codeOf(error), message: messageOf(error) } };
   }
 }
 

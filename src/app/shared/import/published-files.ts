@@ -68,6 +68,8 @@ export class PublishedFiles {
   readonly #disposable = new Map<string, Evidence & { readonly leaf?: PublishedFile["leaf"] }>();
   /** Staged files that the walk has yet to see. Bound: the packs of a git repository. */
   #required = new Set<string>();
+  /** Bound: the few files that describe a git repository. */
+  #guarded = new Map<string, Leaf | undefined>();
   #isChanged = false;
 
   /** An empty record for the working directory of an import. */
@@ -117,6 +119,16 @@ export class PublishedFiles {
     this.#required = new Set(paths);
   }
 
+  /** Names staged files that the update depends on, so that it must fail if another one changes them first. */
+  guard(paths: readonly string[]): void {
+    this.#guarded = new Map(paths.map((path) => [path, undefined]));
+  }
+
+  /** The guarded files, with the leaves that {@link noteLeaf} was given. */
+  get guarded(): ReadonlyMap<string, Leaf | undefined> {
+    return this.#guarded;
+  }
+
   /** The required files that {@link noteLeaf} was not called for. */
   get unseenRequired(): ReadonlySet<string> {
     return this.#required;
@@ -125,6 +137,7 @@ export class PublishedFiles {
   /** Records the leaf with which a staged file is published. */
   noteLeaf(path: string, leaf: Leaf): void {
     this.#required.delete(path);
+    if (this.#guarded.has(path)) this.#guarded.set(path, leaf);
     const evidence = this.#disposable.get(path);
     if (evidence !== undefined && leaf.kind === "file")
       this.#disposable.set(path, { ...evidence, leaf });

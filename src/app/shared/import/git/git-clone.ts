@@ -6,7 +6,7 @@ import { SourceError, TransientError } from "../source-error.ts";
 import { git, strictIndexOption } from "./git-command.ts";
 import { type Listing, readListing } from "./git-listing.ts";
 import { listPacks, packsToMerge } from "./git-packs.ts";
-import { parseReferences } from "./git-references.ts";
+import { parseReferences, toPackedRefs } from "./git-references.ts";
 import { type Origin, Remote } from "./git-remote.ts";
 
 /** A working repository offers this reference like any other, although it holds uncommitted changes. */
@@ -183,4 +183,8 @@ export async function packClone(clone: string, isOwn: (name: string) => boolean)
   if (hasLoose) await git(clone, ["prune"]);
   await git(clone, ["pack-refs", "--all", "--prune"]);
   await git(clone, ["update-server-info"]);
+  // Git does not pack the references that belong to one working tree, such as those of a bisection.
+  const packed = toPackedRefs(await readFile(join(clone, "info/refs"), "latin1"));
+  await writeFile(join(clone, "packed-refs.new"), packed, "latin1");
+  await rename(join(clone, "packed-refs.new"), join(clone, "packed-refs"));
 }

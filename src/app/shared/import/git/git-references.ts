@@ -24,14 +24,20 @@ function parsePackedRefs(text: string): ReadonlyMap<string, string> {
   return references;
 }
 
+const packedLines = (references: ReadonlyMap<string, string>): readonly string[] =>
+  Array.from(references, ([name, id]) => (name.endsWith("^{}") ? `^${id}\n` : `${id} ${name}\n`));
+
+/** Returns the file `packed-refs` with the references of the file `info/refs`. */
+export const toPackedRefs = (list: string): string =>
+  `# pack-refs with: peeled fully-peeled sorted \n${packedLines(parseReferences(list, "\t")).join("")}`;
+
 /** Parses a published list, unless it has anything else that git may read differently, such as a repeated name. */
 export function parseExactly(path: string, text: string): ReadonlyMap<string, string> | undefined {
   const isPacked = path === "packed-refs";
   const references = isPacked ? parsePackedRefs(text) : parseReferences(text, "\t");
-  const lines = Array.from(references, ([name, id]) => {
-    if (!isPacked) return `${id}\t${name}\n`;
-    return name.endsWith("^{}") ? `^${id}\n` : `${id} ${name}\n`;
-  });
+  const lines = isPacked
+    ? packedLines(references)
+    : Array.from(references, ([name, id]) => `${id}\t${name}\n`);
   const header = /^# pack-refs with:( peeled)?( fully-peeled)?( sorted)? ?\n/;
   return lines.join("") === (isPacked ? text.replace(header, "") : text) ? references : undefined;
 }

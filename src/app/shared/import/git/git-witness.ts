@@ -6,6 +6,7 @@ import { createReadStream, existsSync } from "node:fs";
 import { cp, mkdtemp, open, readFile, rm, stat } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
+import { isDeepStrictEqual } from "node:util";
 import { createInflate } from "node:zlib";
 import { sha256Of } from "../files.ts";
 import {
@@ -117,14 +118,8 @@ function matchesClone(path: string, text: string, context: CheckContext): boolea
   if (path === "HEAD") return matchesHead(text, context);
   if (path === "objects/info/packs") return /^(P pack-[0-9a-f]{40,64}\.pack\n)*\n?$/.test(text);
   const claimed = parseExactly(path, text);
-  if (claimed === undefined) return false;
-  // Git does not pack the references that belong to one working tree.
-  const mayLack = (name: string): boolean =>
-    path === "packed-refs" && /^refs\/(bisect|worktree|rewritten)\//.test(name);
-  return (
-    references.keys().every((name) => claimed.has(name) || mayLack(name)) &&
-    claimed.entries().every(([name, id]) => references.get(name) === id)
-  );
+  // Git relies on the order.
+  return claimed !== undefined && isDeepStrictEqual([...claimed], [...references]);
 }
 
 /** Checks that the repository has every object of a pack, and that `git` builds the same index for the pack. */

@@ -38,6 +38,8 @@ export class GitSource implements Source {
     return withClone(clone, async () => {
       const required = await this.#stage(work, clone, progress);
       files?.require(required);
+      // Otherwise the references of one import could be combined with the packs of another.
+      files?.guard(metadataFiles);
       return join(work, "repository");
     });
   }
