@@ -119,6 +119,27 @@ describe("an import whose local files are damaged", () => {
     assert.match((await net().run(...args, "--from", proxy)).stderr, /CONFLICT/);
   });
 
+  test("fails for as long as a git repository needs a pack that is taken down", async () => {
+    const as = ["-C", at("leak"), "-c", "user.name=a", "-c", "user.email=a@b"];
+    const git = (...more: string[]) => runTool("git", [...as, ...more]);
+    await put(at("leak/file"), "secret");
+    await git("init", "--quiet");
+    await git("commit", "--allow-empty", "-m", "first");
+    await git("add", "file");
+    await git("commit", "-m", "leak");
+    const args = ["import", "git", at("leak"), "leak", "--cache", at("leak-cache")];
+    await net().must(...args);
+    const [pack] = /pack-\w+\.pack/.exec(await net().must("cat", "leak/objects/info/packs")) ?? [];
+    await net().must("takedown", `leak/objects/pack/${pack}`, "--reason", "leak");
+    await git("reset", "--hard", "HEAD~");
+    const { stderr } = await net().run(...args);
+    const [, cure = ""] = /run "smalti (.*)".*\[TAKEN_DOWN\]/.exec(stderr) ?? assert.fail(stderr);
+    await net().must(...cure.split(" "));
+    await net().must(...args);
+    const { code } = await git("clone", "--quiet", `${net().host("w0").http}/leak/`, at("clean"));
+    assert.equal(code, 0);
+  });
+
   test("does not touch a git repository around a damaged clone", async () => {
     const git = (...args: string[]) => runTool("git", ["-C", at("cloned"), ...args]);
     const flags = ["--cache", at("cloned/cache")];

@@ -20,8 +20,11 @@ export interface ImportHooks {
   readonly overlay?: Overlay;
   /** Called by a walk for each file and link that is on the disk. */
   readonly onLeaf?: (path: string, leaf: Leaf) => void;
-  /** Paths, with their leaves after the walk, that no other update may change first, even if this one leaves them as they are. */
-  readonly guarded?: ReadonlyMap<string, Leaf | undefined>;
+  /**
+   * The files without which the tree would be useless, with their leaves after the walk. The update conflicts with one
+   * that changes a guarded file first.
+   */
+  readonly required?: ReadonlyMap<string, { readonly leaf?: Leaf; readonly isGuarded: boolean }>;
   /** Returns the only paths at which the directory can differ from this tree, or `undefined` if a walk is needed. */
   readonly changedPaths?: (client: MirrorClient, treeRoot: Digest) => Promise<PathSet | undefined>;
   /** Local files that are neither read nor published. What the tree has at their paths stays. */

@@ -13,7 +13,7 @@ import { treeQueries } from "./listed-changes.ts";
 import { Omissions } from "./omissions.ts";
 import { noteOutsideLinks } from "./outside-links.ts";
 import { withoutSignatures } from "./signatures.ts";
-import { withoutTakenDown } from "./taken-down-changes.ts";
+import { refuseTakenDownRequired, withoutTakenDown } from "./taken-down-changes.ts";
 
 /** Differences that are read between two iterations of the event loop. */
 const sliceDifferences = 4096;
@@ -85,6 +85,7 @@ export async function collectChanges(
       into: kept,
     });
     await options.importer?.onCompared({ treeRoot, localRoot, differences: unsigned });
+    await refuseTakenDownRequired(options.importer?.required, remote);
     const isImport = options.isThirdParty !== undefined;
     const spool = isImport ? await withoutTakenDown(unsigned, remote, allowed) : unsigned;
     const isLocal = compared.localFile !== undefined;
@@ -101,7 +102,7 @@ export async function collectChanges(
       isDirectoryEmpty: compared.isDirectoryEmpty ?? (isWalk === true && localFiles === 0),
       omissions,
       repository: compared.repository,
-      guards: compared.repository?.guards ?? guardsOf(options.importer?.guarded, unsigned),
+      guards: compared.repository?.guards ?? guardsOf(options.importer?.required, unsigned),
       differences: () => withLocalFiles(spool, localFile, bases),
       countFiles: async (enough) => {
         if (isWalk === true) return localFiles - counts.added + counts.removed;
@@ -118,13 +119,13 @@ export async function collectChanges(
 }
 
 function guardsOf(
-  guarded: ImportHooks["guarded"],
+  required: ImportHooks["required"],
   differences: Iterable<OrderedDifference>,
 ): readonly Change[] {
-  const unchanged = new Map(guarded);
+  const unchanged = new Map(required);
   for (const { path } of unchanged.size > 0 ? differences : []) unchanged.delete(path);
-  return [...unchanged].flatMap(([path, leaf]) =>
-    leaf === undefined ? [] : changeOf({ path, before: leaf, after: leaf }),
+  return [...unchanged].flatMap(([path, { leaf, isGuarded }]) =>
+    leaf !== undefined && isGuarded ? changeOf({ path, before: leaf, after: leaf }) : [],
   );
 }
 

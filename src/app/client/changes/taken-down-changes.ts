@@ -4,6 +4,7 @@ import type { Spool } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { NoticeBoard } from "../verify/index.ts";
 import type { Remote } from "./compared.ts";
+import type { ImportHooks } from "./import-hooks.ts";
 
 /**
  * Drops the changes that would add taken-down content, and reports them. The writers would refuse every import for as
@@ -30,6 +31,23 @@ export async function withoutTakenDown(
       `skipped, since the content was taken down: ${JSON.stringify(first)}${others > 0 ? ` and ${others} more` : ""}; see: smalti takedown ls`,
     );
   return into;
+}
+
+/** Throws TAKEN_DOWN if the tree would not serve a file that an import requires, whether or not that file is new. */
+export async function refuseTakenDownRequired(
+  required: ImportHooks["required"],
+  { client, head, tree }: Remote,
+): Promise<void> {
+  if (!required?.size) return;
+  const takedowns = await (await NoticeBoard.open(client, await head)).lookupBelow(tree);
+  for (const [path, { leaf }] of required) {
+    await takedowns?.load([leaf]);
+    if (leaf !== undefined && takedowns?.find(path, leaf) !== undefined)
+      throw new CodedError(
+        "TAKEN_DOWN",
+        `${JSON.stringify(path)} was taken down, and the tree cannot be used without it; first remove that content from the source, then run "smalti rm ${tree}/${path.split("/")[0]} --max-delete 100%", and import again`,
+      );
+  }
 }
 
 /** Throws TAKEN_DOWN if an embargoed release adds taken-down content. The writers would notice only at its end. */

@@ -49,7 +49,7 @@ async function publishStaged(run: ImportRun, published: PublishedFiles): Promise
   const directory = await run.fetch({}, published);
   await publish(run, directory, {
     overlay: overlayOf(published.files),
-    guarded: published.guarded,
+    required: published.required,
     onLeaf: (path, leaf) => published.noteLeaf(path, leaf),
     onCompared: async (comparison) => {
       if (!run.isDryRun) requireContent(comparison, published, run);
@@ -95,7 +95,9 @@ function requireContent(
   { excludes }: ImportRun,
 ): void {
   const known = published.files.size;
-  let hasVanished = published.unseenRequired.values().some((path) => !excludes?.(path, false));
+  let hasVanished = published.required
+    .entries()
+    .some(([path, { leaf }]) => leaf === undefined && !excludes?.(path, false));
   for (const { path, after, isReplaced } of differences)
     if (after !== undefined) published.forget(path);
     else

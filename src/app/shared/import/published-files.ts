@@ -55,6 +55,14 @@ export interface PublishedFile extends Evidence {
   readonly leaf: Extract<Leaf, { kind: "file" }>;
 }
 
+/** A staged file without which the tree would be useless. */
+interface RequiredFile {
+  /** Whether the update must conflict with one that changes this file first, even if it leaves the file as it is. */
+  readonly isGuarded: boolean;
+  /** Known once the walk has seen the file. */
+  readonly leaf?: Leaf;
+}
+
 /**
  * The files that an import has deleted from its staging area after it published them. Each entry says only which leaf
  * goes with which evidence, so it stays true whatever happens to the tree. If the tree lacks the leaf, the importer
@@ -66,10 +74,8 @@ export class PublishedFiles {
   readonly #files = new Map<string, PublishedFile>();
   /** Staged files that may be deleted once they are published. Bound: the files that one run downloads. */
   readonly #disposable = new Map<string, Evidence & { readonly leaf?: PublishedFile["leaf"] }>();
-  /** Staged files that the walk has yet to see. Bound: the packs of a git repository. */
-  #required = new Set<string>();
-  /** Bound: the few files that describe a git repository. */
-  #guarded = new Map<string, Leaf | undefined>();
+  /** Bound: the packs of a git repository. */
+  #required = new Map<string, RequiredFile>();
   #isChanged = false;
 
   /** An empty record for the working directory of an import. */
@@ -115,29 +121,18 @@ export class PublishedFiles {
   }
 
   /** Names staged files that stay, and without which nothing may be published. */
-  require(paths: Iterable<string>): void {
-    this.#required = new Set(paths);
+  require(paths: readonly string[], guarded: readonly string[]): void {
+    this.#required = new Map(paths.map((path) => [path, { isGuarded: guarded.includes(path) }]));
   }
 
-  /** Names staged files that the update depends on, so that it must fail if another one changes them first. */
-  guard(paths: readonly string[]): void {
-    this.#guarded = new Map(paths.map((path) => [path, undefined]));
-  }
-
-  /** The guarded files, with the leaves that {@link noteLeaf} was given. */
-  get guarded(): ReadonlyMap<string, Leaf | undefined> {
-    return this.#guarded;
-  }
-
-  /** The required files that {@link noteLeaf} was not called for. */
-  get unseenRequired(): ReadonlySet<string> {
+  get required(): ReadonlyMap<string, RequiredFile> {
     return this.#required;
   }
 
   /** Records the leaf with which a staged file is published. */
   noteLeaf(path: string, leaf: Leaf): void {
-    this.#required.delete(path);
-    if (this.#guarded.has(path)) this.#guarded.set(path, leaf);
+    const required = this.#required.get(path);
+    if (required !== undefined) this.#required.set(path, { ...required, leaf });
     const evidence = this.#disposable.get(path);
     if (evidence !== undefined && leaf.kind === "file")
       this.#disposable.set(path, { ...evidence, leaf });

@@ -37,9 +37,8 @@ export class GitSource implements Source {
     const clone = resolve(work, "clone");
     return withClone(clone, async () => {
       const required = await this.#stage(work, clone, progress);
-      files?.require(required);
-      // Otherwise the references of one import could be combined with the packs of another.
-      files?.guard(metadataFiles);
+      // The guards keep the references of one import from being combined with the packs of another.
+      files?.require(required, metadataFiles);
       return join(work, "repository");
     });
   }
