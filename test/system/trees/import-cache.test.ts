@@ -131,13 +131,21 @@ describe("an import whose local files are damaged", () => {
     await net().must(...args);
     const [pack] = /pack-\w+\.pack/.exec(await net().must("cat", "leak/objects/info/packs")) ?? [];
     await net().must("takedown", `leak/objects/pack/${pack}`, "--reason", "leak");
-    await git("reset", "--hard", "HEAD~");
+    await git("commit", "--allow-empty", "-m", "more");
+    assert.match((await net().run(...args.with(-1, at("new-cache")))).stderr, /TAKEN_DOWN/);
+    await git("reset", "--hard", "HEAD~2");
     const { stderr } = await net().run(...args);
-    const [, cure = ""] = /run "smalti (.*)".*\[TAKEN_DOWN\]/.exec(stderr) ?? assert.fail(stderr);
+    const [, cure = ""] = /run: smalti (.*) \[TAKEN_DOWN\]/.exec(stderr) ?? assert.fail(stderr);
     await net().must(...cure.split(" "));
     await net().must(...args);
     const { code } = await git("clone", "--quiet", `${net().host("w0").http}/leak/`, at("clean"));
     assert.equal(code, 0);
+  });
+
+  test("refuses to exclude a file that a clone needs", async () => {
+    const args = ["import", "git", at("git"), "filtered", "--exclude"];
+    assert.match((await net().run(...args, "objects/")).stderr, /a pattern excludes objects/);
+    await net().must(...args, "packed-refs");
   });
 
   test("does not touch a git repository around a damaged clone", async () => {

@@ -85,7 +85,7 @@ export async function collectChanges(
       into: kept,
     });
     await options.importer?.onCompared({ treeRoot, localRoot, differences: unsigned });
-    await refuseTakenDownRequired(options.importer?.required, remote);
+    await refuseTakenDownRequired(options.importer?.required, unsigned, remote);
     const isImport = options.isThirdParty !== undefined;
     const spool = isImport ? await withoutTakenDown(unsigned, remote, allowed) : unsigned;
     const isLocal = compared.localFile !== undefined;

@@ -1,5 +1,5 @@
-import { CodedError } from "../../../core/base/index.ts";
-import type { Change } from "../../../core/mirror/index.ts";
+import { CodedError, shellQuote } from "../../../core/base/index.ts";
+import type { Change, Leaf } from "../../../core/mirror/index.ts";
 import type { Spool } from "../local/index.ts";
 import type { OrderedDifference } from "../publish/index.ts";
 import { NoticeBoard } from "../verify/index.ts";
@@ -33,21 +33,28 @@ export async function withoutTakenDown(
   return into;
 }
 
-/** Throws TAKEN_DOWN if the tree would not serve a file that an import requires, whether or not that file is new. */
+/**
+ * Throws TAKEN_DOWN if a file that an import requires is taken down, or one that it replaces or deletes: the content of
+ * that one may return in another file.
+ */
 export async function refuseTakenDownRequired(
   required: ImportHooks["required"],
+  differences: Iterable<OrderedDifference>,
   { client, head, tree }: Remote,
 ): Promise<void> {
   if (!required?.size) return;
   const takedowns = await (await NoticeBoard.open(client, await head)).lookupBelow(tree);
-  for (const [path, { leaf }] of required) {
-    await takedowns?.load([leaf]);
-    if (leaf !== undefined && takedowns?.find(path, leaf) !== undefined)
+  if (takedowns === undefined) return;
+  const refuse = async (path: string, leaf: Leaf | undefined): Promise<void> => {
+    await takedowns.load([leaf]);
+    if (leaf !== undefined && takedowns.find(path, leaf) !== undefined)
       throw new CodedError(
         "TAKEN_DOWN",
-        `${JSON.stringify(path)} was taken down, and the tree cannot be used without it; first remove that content from the source, then run "smalti rm ${tree}/${path.split("/")[0]} --max-delete 100%", and import again`,
+        `${JSON.stringify(path)} was taken down, and the import would need it or publish its content again; remove that content from the source, and before the next import run: smalti rm ${shellQuote(`${tree}/${path.split("/")[0]}`)} --max-delete 100%`,
       );
-  }
+  };
+  for (const [path, { leaf }] of required) await refuse(path, leaf);
+  for (const { path, before } of differences) await refuse(path, before);
 }
 
 /** Throws TAKEN_DOWN if an embargoed release adds taken-down content. The writers would notice only at its end. */

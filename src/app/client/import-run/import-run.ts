@@ -95,9 +95,7 @@ function requireContent(
   { excludes }: ImportRun,
 ): void {
   const known = published.files.size;
-  let hasVanished = published.required
-    .entries()
-    .some(([path, { leaf }]) => leaf === undefined && !excludes?.(path, false));
+  let hasVanished = published.required.values().some(({ leaf }) => leaf === undefined);
   for (const { path, after, isReplaced } of differences)
     if (after !== undefined) published.forget(path);
     else

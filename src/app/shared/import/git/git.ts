@@ -38,12 +38,12 @@ export class GitSource implements Source {
     return withClone(clone, async () => {
       const required = await this.#stage(work, clone, progress);
       // The guards keep the references of one import from being combined with the packs of another.
-      files?.require(required, metadataFiles);
+      files?.require(withoutExcluded(required, progress), metadataFiles);
       return join(work, "repository");
     });
   }
 
-  /** Fills the directory `repository`, and returns the paths without which nobody could clone it. */
+  /** Fills the directory `repository`, and returns its files, except loose objects. */
   async #stage(work: string, clone: string, progress: ImportProgress): Promise<readonly string[]> {
     const { isDumb, head } = await syncClone(clone, this.#origin);
     await removeUnfinished(clone);
@@ -73,7 +73,8 @@ export class GitSource implements Source {
     }
     const kept = packFiles(await history.plan(packs));
     await removeSurplus(published, new Set([...metadataFiles, ...kept]), history);
-    return required;
+    const merged = kept.filter((path) => !required.includes(path));
+    return [...required, ...merged.filter((path) => existsSync(join(published, path)))];
   }
 
   onPublished(work: string): Promise<void> {
@@ -93,6 +94,17 @@ export class GitSource implements Source {
   witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
     return checkClaims(claims, content, this.#origin);
   }
+}
+
+/** A clone works without `HEAD` and `packed-refs`, so a filter may exclude those, and nothing else. */
+function withoutExcluded(paths: readonly string[], { filter }: ImportProgress): readonly string[] {
+  const excluded = paths.filter((path) => filter?.excludes(path, false));
+  const needed = excluded.find((path) => path.includes("/"));
+  if (needed !== undefined)
+    throw new SourceError(
+      `a pattern excludes ${needed}, without which nobody could clone the tree; remove that pattern`,
+    );
+  return paths.filter((path) => !excluded.includes(path));
 }
 
 /** References lie in a few files, so the limit on deleted files does not notice a list of them that was cut off. */
