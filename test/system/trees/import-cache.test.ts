@@ -138,6 +138,10 @@ describe("an import whose local files are damaged", () => {
     const [, cure = ""] = /run: smalti (.*) \[TAKEN_DOWN\]/.exec(stderr) ?? assert.fail(stderr);
     await net().must(...cure.split(" "));
     await net().must(...args);
+    await put(at("other/file"), "no part of the repository");
+    await net().must("publish", at("other"), "leak/docs");
+    await net().must("takedown", "leak/docs/file", "--reason", "other");
+    await net().must(...args, "--keep");
     const { code } = await git("clone", "--quiet", `${net().host("w0").http}/leak/`, at("clean"));
     assert.equal(code, 0);
   });

@@ -1,3 +1,4 @@
+import { posix } from "node:path";
 import { CodedError, shellQuote } from "../../../core/base/index.ts";
 import type { Change, Leaf } from "../../../core/mirror/index.ts";
 import type { Spool } from "../local/index.ts";
@@ -34,8 +35,8 @@ export async function withoutTakenDown(
 }
 
 /**
- * Throws TAKEN_DOWN if a file that an import requires is taken down, or one that it replaces or deletes: the content of
- * that one may return in another file.
+ * Throws TAKEN_DOWN if a file that an import requires is taken down, or one beside them that it replaces or deletes: the
+ * content of that one may return in another file.
  */
 export async function refuseTakenDownRequired(
   required: ImportHooks["required"],
@@ -54,7 +55,11 @@ export async function refuseTakenDownRequired(
       );
   };
   for (const [path, { leaf }] of required) await refuse(path, leaf);
-  for (const { path, before } of differences) await refuse(path, before);
+  // The tree may have other files too, also at its root.
+  const directories = new Set(required.keys().map((path) => posix.dirname(path)));
+  directories.delete(".");
+  for (const { path, before } of differences)
+    if (directories.has(posix.dirname(path))) await refuse(path, before);
 }
 
 /** Throws TAKEN_DOWN if an embargoed release adds taken-down content. The writers would notice only at its end. */
