@@ -149,6 +149,15 @@ test("a lasting fault of the list or of HEAD fails the import", async (t) => {
   await assert.rejects(site.import(), /info\/refs\) breaks off/);
 });
 
+test("a name in the list cannot add a command for git", async (t) => {
+  const site = await Site.open(t, "dumb");
+  const id = site.git(commit, "rev-parse HEAD").trim();
+  const line = `${id}\trefs/heads/a\0${id}\0\0update refs/heads/unlisted\n`;
+  site.faultOf = ({ url }) =>
+    url?.includes("info/refs") ? (response, body) => response.end(`${body}${line}`) : undefined;
+  await assert.rejects(site.import(), /is no such list/);
+});
+
 test("an import sees past a cache with an old list", async (t) => {
   const site = await Site.open(t, "dumb");
   site.git(commit, "branch topic");

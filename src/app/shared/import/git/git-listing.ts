@@ -71,15 +71,13 @@ async function readUntilRepeated(remote: Remote, url: string): Promise<Listing> 
 }
 
 const objectId = /^([0-9a-f]{40}|[0-9a-f]{64})\b/;
+/** A name has no control character. A NUL would end it in the input of `git update-ref`. */
+const listLine = /^([0-9a-f]{40}|[0-9a-f]{64})\t[ -~\x80-\xff]+$/;
 const tryLater = "nothing is published; import again later";
 
 function parseList(text: string | undefined): ReadonlyMap<string, string> {
   const lines = text?.split("\n");
-  if (
-    text === undefined ||
-    lines?.pop() !== "" ||
-    !lines.every((line) => /^([0-9a-f]{40}|[0-9a-f]{64})\t./s.test(line))
-  )
+  if (text === undefined || lines?.pop() !== "" || !lines.every((line) => listLine.test(line)))
     throw new TransientError(
       `git: the source's list of references (info/refs) breaks off, or is no such list; ${tryLater}`,
     );

@@ -96,7 +96,7 @@ export class GitSource implements Source {
   }
 }
 
-/** A clone works without `HEAD` and `packed-refs`, so a filter may exclude those, and nothing else. */
+/** Git can fetch without `HEAD` and `packed-refs`, so a filter may exclude those, and nothing else. */
 function withoutExcluded(paths: readonly string[], { filter }: ImportProgress): readonly string[] {
   const excluded = paths.filter((path) => filter?.excludes(path, false));
   const needed = excluded.find((path) => path.includes("/"));
